@@ -28,7 +28,7 @@ use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
-use crate::partition::reader::records::end_of_head;
+use crate::partition::reader::records::end_of_clean_section;
 use crate::partition::reader::trimmed_end;
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
@@ -588,13 +588,15 @@ async fn after_reading(
         return Ok(Found::Remote);
     }
     let slice = read.map_err(failed)?;
-    let slice =
-        (slice.bytes == 0 && !slice.cut).then(|| end_of_head(view, offset)).flatten().unwrap_or(slice);
+    let slice = (slice.bytes == 0 && !slice.cut)
+        .then(|| end_of_clean_section(view, offset))
+        .flatten()
+        .unwrap_or(slice);
     // Retention may have removed the offset during the read.
     if offset < view.log_start() && !planted("removed-while-read") {
         out_of_range(view)
     } else if options.read_committed {
-        // If compaction has overtaken the read, the next one gets the records from the head.
+        // If compaction has overtaken the read, the next one gets the records from the clean section.
         let found = with_aborted(broker, view, offset, slice).await.map_err(failed)?;
         Ok(found.map_or_else(Found::nothing, |(slice, aborted)| Found::Records(slice, aborted)))
     } else {

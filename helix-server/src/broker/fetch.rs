@@ -247,9 +247,10 @@ impl Reading {
         dirs: &LogDirs,
         prefetch: impl Fn(&Wal, Vec<ComingRead>, usize),
     ) -> Vec<helix_wal::ReadPlan> {
-        // The pages of a head lie together anyway.
-        let is_in_log =
-            |read: &&PartitionRead| !read.view.is_in_tail(read.offset) && read.offset >= read.view.head().end;
+        // The pages of a clean section lie together anyway.
+        let is_in_log = |read: &&PartitionRead| {
+            !read.view.is_in_tail(read.offset) && read.offset >= read.view.clean_section().end
+        };
         let on_disk = Vec::from_iter(self.reads[self.results.len()..].iter().filter(is_in_log));
         let views: FxHashMap<_, _> = on_disk.iter().map(|it| (it.view.group.to_wal(), &it.view)).collect();
         let plans = dirs.all().iter().map(|dir| {

@@ -204,7 +204,7 @@ impl LeaderRequests {
 
     /// Fails while a replica copies compacted records. Such a replica may be in sync, but the other replicas
     /// must not stop before the copy is complete.
-    fn has_whole_heads(&self) -> Result<(), String> {
+    fn has_whole_clean_sections(&self) -> Result<(), String> {
         let (hosted, mut transferring) =
             (self.shared.tier.hosted.get(), self.shared.gauge.repairs.snapshot_transfers().wanted());
         transferring.retain(|group| {
@@ -233,7 +233,7 @@ impl LeaderRequests {
             LeaderRequest::Readiness => {
                 let ready_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
                 LeaderResponse::Readiness(
-                    self.has_whole_heads().and_then(|()| self.shared.ready.check()).map(ready_ms),
+                    self.has_whole_clean_sections().and_then(|()| self.shared.ready.check()).map(ready_ms),
                 )
             }
             LeaderRequest::HighWatermarks(groups) => {

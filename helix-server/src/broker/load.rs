@@ -106,11 +106,12 @@ impl LoadGauge {
         let bytes_left = changing.iter().map(|one| one.bytes_left).sum();
         changing.order_by_key(|one| one.stage == Stage::Queued);
         changing.truncate(MAX_CHANGING);
-        // A leader copies its head from others only if that is damaged.
-        let heads =
+        // A leader copies its clean section from others only if that is damaged.
+        let in_transfer =
             views.iter().filter(|view| view.leadership().serving && view.compaction_status().is_transferring);
-        let damaged =
-            heads.map(|view| (view.group, Some(view.head().end))).chain(self.repairs.beyond_repair());
+        let damaged = in_transfer
+            .map(|view| (view.group, Some(view.clean_section().end)))
+            .chain(self.repairs.beyond_repair());
         let damaged = damaged.filter(|(group, _)| is_moving(group)).take(MAX_CHANGING).collect_map();
         let (room_bytes, bytes_per_s) = (room.for_moves, self.throttle.bytes_per_s());
         DiskLoad {

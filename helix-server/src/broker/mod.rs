@@ -385,11 +385,14 @@ impl Broker {
         Ok(view)
     }
 
-    /// The number of stored cleaned segments that belong to no head. Only running passes and snapshot
-    /// transfers should have any.
+    /// The number of stored cleaned segments that belong to no clean section. Only running passes and
+    /// snapshot transfers should have any.
     pub fn loose_pieces(&self) -> usize {
         let views = self.parts.partitions.all();
-        self.dirs().online().map(|dir| crate::partition::reader::head::loose_segments(&dir.wal, &views)).sum()
+        self.dirs()
+            .online()
+            .map(|dir| crate::partition::reader::clean_section::loose_segments(&dir.wal, &views))
+            .sum()
     }
 
     /// A partition replica of this node, unless it still waits for its history.

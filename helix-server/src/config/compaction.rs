@@ -39,7 +39,7 @@ impl Default for TopicCompaction {
     }
 }
 
-/// The sizes in which heads are stored.
+/// The sizes in which clean sections are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeadSizes {
     /// The usual size of a cleaned segment.

@@ -245,12 +245,14 @@ impl<M: StateMachine> Runtime<M> {
         let started = Instant::now();
         let through = if self.is_first { self.view().high_watermark() } else { self.pass_barrier().await? };
         let mut offset = self.view().log_start();
-        let stamp = self.view().head().progress.stamp;
+        let stamp = self.view().clean_section().progress.stamp;
         while offset < through {
             let may_miss_marker = self.has_loaded_pending;
             match self.load_next(offset).await {
                 // Compaction has overtaken the load, and removed markers. The load starts again.
-                Ok(_) if may_miss_marker && offset < self.view().head().end => return Err(Ended::NotLeader),
+                Ok(_) if may_miss_marker && offset < self.view().clean_section().end => {
+                    return Err(Ended::NotLeader);
+                }
                 Ok(next) => offset = next,
                 Err(LoadError::Replay(error)) => {
                     let group = self.view().group;
@@ -265,7 +267,7 @@ impl<M: StateMachine> Runtime<M> {
             }
         }
         self.end = offset;
-        if self.view().head().progress.stamp != stamp {
+        if self.view().clean_section().progress.stamp != stamp {
             // The tombstone of a record that was replayed may have gone meanwhile. The load starts again.
             return Err(Ended::NotLeader);
         }

@@ -75,14 +75,14 @@ pub enum Event<'a> {
         /// The log now begins after this index.
         index: Index,
     },
-    /// A pass or a snapshot transfer has changed the head of a compacted partition.
+    /// A pass or a snapshot transfer has changed the clean section of a compacted partition.
     HeadChanged {
         /// Records have come from another replica.
         is_filled: bool,
         /// Tombstones may have gone.
         loses_tombstones: bool,
     },
-    /// The replica was opened with a head that lacks pages.
+    /// The replica was opened with a clean section that lacks pages.
     HeadIncomplete,
     /// The replica's role, term or leader changed.
     Role {

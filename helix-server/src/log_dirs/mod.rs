@@ -17,7 +17,7 @@ pub(crate) use self::dir::LogDir;
 use crate::durable::directories::{DirChange, DirId, Directories};
 use crate::durable::directory_match::Offline;
 use crate::entry::ToWal;
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::view::PartitionView;
 use crate::watch;
 

@@ -74,7 +74,7 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
         is_current: view.is_current(),
         oldest: view.log_start(),
         newest: view.high_watermark(),
-        has_gaps: view.head().exists()
+        has_gaps: view.clean_section().exists()
             || view.mirrored().is_some()
             || !view.transactions().producers().is_empty(),
         bytes: stored_bytes(broker.wal(&view), &view).unwrap_or(0),

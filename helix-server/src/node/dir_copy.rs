@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use crate::broker::Broker;
 use crate::entry::{EntryTag, ToRaft, ToWal};
 use crate::log_dirs::LogDir;
-use crate::partition::head::{CleanedSegment, CleanedSegmentId};
-use crate::partition::reader::head::{HEAD_INDEX, is_complete};
+use crate::partition::clean_section::{CleanedSegment, CleanedSegmentId};
+use crate::partition::reader::clean_section::{CLEAN_SECTION_INDEX, is_complete};
 use crate::partition::view::PartitionView;
 use crate::shard::future_replica::bare_snapshot;
 use crate::shard::mailbox::{ClosedReplica, DirMessage, ShardMessage};
@@ -79,7 +79,7 @@ impl DirCopy<'_> {
 
     async fn catch_up_and_close(&mut self) -> Result<ClosedReplica, CopyError> {
         loop {
-            for segment in &self.view.head().segments.clone() {
+            for segment in &self.view.clean_section().segments.clone() {
                 if !self.segments.contains_key(&segment.id) {
                     self.pace(segment.bytes as usize).await?;
                     self.copy_segment(*segment).await?;
@@ -199,10 +199,12 @@ impl DirCopy<'_> {
         });
         match copied.await {
             // A pass or retention has replaced it.
-            Err(_) if !self.view.head().segments.contains(&segment) => Ok(()),
-            Err(CopyError::Read(_)) => {
-                Err(ReadError::Damaged { group: self.view.group.to_wal(), index: HEAD_INDEX.to_wal() }.into())
+            Err(_) if !self.view.clean_section().segments.contains(&segment) => Ok(()),
+            Err(CopyError::Read(_)) => Err(ReadError::Damaged {
+                group: self.view.group.to_wal(),
+                index: CLEAN_SECTION_INDEX.to_wal(),
             }
+            .into()),
             outcome => outcome,
         }
     }

@@ -18,7 +18,7 @@ use super::dir_copy::{CopyError, DirCopy};
 use crate::broker::Broker;
 use crate::durable::directories::{DirChange, DirId};
 use crate::log_dirs::{Leftovers, Location, LogDir};
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::view::PartitionView;
 use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::future_replica::bare_snapshot;
@@ -122,7 +122,7 @@ impl DirMoves {
         match outcome {
             Ok(old_segments) => {
                 info!(%group, to, "moved a replica to another log directory");
-                view.head().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
+                view.clean_section().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
                 delete_cleaned_segments(&target.wal, segments.into_values());
                 self.leave((group, view.dir()), old_segments, Arc::downgrade(&view));
             }

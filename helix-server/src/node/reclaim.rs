@@ -19,7 +19,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{ToRaft, ToWal};
 use crate::env::{Env, Event};
 use crate::ops::fatal::Fatal;
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::table::PartitionTable;
 use crate::watch;
 

@@ -12,8 +12,8 @@ use crate::config::live::LiveConfig;
 use crate::durable::scrub_cursor;
 use crate::entry::ToRaft;
 use crate::env::Env;
-use crate::partition::head::CleanedSegmentId;
-use crate::partition::reader::head::HEAD_INDEX;
+use crate::partition::clean_section::CleanedSegmentId;
+use crate::partition::reader::clean_section::CLEAN_SECTION_INDEX;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
@@ -87,10 +87,13 @@ impl Scrubber {
         let Some(segment) = CleanedSegmentId::of(*group) else {
             return self.repairs.report(group.to_raft(), first.to_raft());
         };
-        if let Some(owner) =
-            self.partitions.all().iter().find(|view| view.head().segments.iter().any(|it| it.id == segment))
+        if let Some(owner) = self
+            .partitions
+            .all()
+            .iter()
+            .find(|view| view.clean_section().segments.iter().any(|it| it.id == segment))
         {
-            self.repairs.report(owner.group, HEAD_INDEX);
+            self.repairs.report(owner.group, CLEAN_SECTION_INDEX);
         }
     }
 }

@@ -29,12 +29,12 @@ use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::log_dirs::{DirUpdate, Leftovers, LogDir, LogDirs};
 use crate::ops::fatal::Fatal;
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::table::PartitionTable;
 use crate::peers::PeerMarks;
 use crate::shard::Shards;
-use crate::shard::head::delete_unnamed;
-use crate::shard::head::named_segments;
+use crate::shard::clean_section::delete_unnamed;
+use crate::shard::clean_section::named_segments;
 
 /// Why the node can't use its data. It then does not start: it never falls back to keeping data in memory.
 #[derive(Debug, Error)]

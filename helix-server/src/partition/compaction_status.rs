@@ -34,18 +34,18 @@ impl KeptBatch {
     }
 }
 
-/// The part of a report that does not follow from the replica's log and head.
+/// The part of a report that does not follow from the replica's log and clean section.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CompactionStatus {
     pub(crate) activity: Activity,
-    /// The replica copies its head from others.
+    /// The replica copies its clean section from others.
     pub(crate) is_transferring: bool,
     /// Records have died in the WAL since the last look for an erasure.
     pub(crate) has_removed: bool,
     /// Records below this offset may be much older than their arrival here says. `None` while this replica is
     /// catching up.
     pub(crate) copied_end: Option<i64>,
-    /// The head has no bytes of the records below this offset.
+    /// The clean section has no bytes of the records below this offset.
     pub(crate) purged_start: i64,
     /// The leader has found that its permission fits this `min.compaction.lag.ms`.
     pub(crate) checked_lag_ms: i64,

@@ -9,13 +9,13 @@ pub mod apply;
 pub mod batch;
 pub mod batcher;
 pub mod checkpoint;
+pub(crate) mod clean_section;
 pub mod compactable;
 pub(crate) mod compaction_status;
 pub(crate) mod consumers;
 pub(crate) mod copy;
 pub mod epochs;
 pub(crate) mod extras;
-pub(crate) mod head;
 pub(crate) mod history;
 pub(crate) mod last_record;
 pub mod log_start_request;
@@ -76,7 +76,7 @@ pub struct Partition {
     applied: Index,
 }
 
-/// What becomes of the records before the log. A replica would take tiered ones for a lost head.
+/// What becomes of the records before the log. A replica would take tiered ones for a lost clean section.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     Compacted,

@@ -12,11 +12,11 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::clean_section::CleanSection;
 use super::compactable::Compactable;
 use super::compaction_status::CompactionStatus;
 use super::consumers::Consumers;
 use super::epochs::EpochCache;
-use super::head::Head;
 use super::marker_windows::MarkerWindows;
 use super::mirrored::Mirrored;
 use super::news::{News, Subscription, Subscriptions};
@@ -86,7 +86,7 @@ pub struct PartitionView {
     committed_bytes: AtomicU64,
     tail: RwLock<VecDeque<TailEntry>>,
     epochs: ArcSwap<EpochCache>,
-    head: ArcSwap<Head>,
+    clean_section: ArcSwap<CleanSection>,
     compactable: Mutex<Option<Compactable>>,
     compaction_status: Mutex<CompactionStatus>,
     mirrored: Mutex<Option<Mirrored>>,
@@ -153,7 +153,7 @@ impl PartitionView {
             committed_bytes: AtomicU64::new(0),
             tail: RwLock::default(),
             epochs: ArcSwap::from_pointee(epochs),
-            head: ArcSwap::default(),
+            clean_section: ArcSwap::default(),
             compactable: Mutex::default(),
             compaction_status: Mutex::default(),
             mirrored: Mutex::default(),
@@ -196,8 +196,8 @@ impl PartitionView {
         first_unstable.map_or(high_watermark, |offset| offset.max(self.log_start()).min(high_watermark))
     }
 
-    /// The last beginning of an entry at or below the last stable offset. A head must end there at the
-    /// latest.
+    /// The last beginning of an entry at or below the last stable offset. A clean section must end there at
+    /// the latest.
     pub(crate) fn stable_end(&self) -> i64 {
         let high_watermark = self.high_watermark();
         let first_unstable = self.transactions().first_unstable_entry();
@@ -289,15 +289,15 @@ impl PartitionView {
     }
 
     /// What compaction has left of the records before the log. It is published before the log loses them, and
-    /// before the cleaned segments of the previous head are deleted.
-    pub(crate) fn head(&self) -> Arc<Head> {
-        self.head.load_full()
+    /// before the cleaned segments of the previous clean section are deleted.
+    pub(crate) fn clean_section(&self) -> Arc<CleanSection> {
+        self.clean_section.load_full()
     }
 
-    /// Whether this replica has the records that have superseded those that `head` lacks. A leader without them
-    /// has won an unclean recovery, and will never get them.
-    pub(crate) fn may_show(&self, head: &Head) -> bool {
-        self.high_watermark() >= head.progress.through || self.leadership().serving
+    /// Whether this replica has the records that have superseded those that `clean_section` lacks. A leader
+    /// without them has won an unclean recovery, and will never get them.
+    pub(crate) fn may_show(&self, clean_section: &CleanSection) -> bool {
+        self.high_watermark() >= clean_section.progress.through || self.leadership().serving
     }
 
     /// The leader's last permission to compact.
@@ -365,7 +365,7 @@ impl PartitionView {
     pub fn read_tail(&self, offset: i64, max_bytes: usize, at_least_one: bool) -> Option<Slice> {
         let tail = self.tail.read();
         // Memory may still have records that compaction has removed.
-        if tail.front()?.base_offset > offset || offset < self.head.load().end {
+        if tail.front()?.base_offset > offset || offset < self.clean_section.load().end {
             return None;
         }
         let first = tail.partition_point(|entry| entry.next_offset <= offset);
@@ -528,9 +528,9 @@ impl PartitionView {
         self.replicas.store(replicas as u32, Ordering::Release);
     }
 
-    /// Publishes another head.
-    pub(crate) fn set_head(&self, head: Head) {
-        self.head.store(Arc::new(head));
+    /// Publishes another clean section.
+    pub(crate) fn set_clean_section(&self, clean_section: CleanSection) {
+        self.clean_section.store(Arc::new(clean_section));
     }
 
     /// Publishes the leader's permission to compact.

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::ToWal;
 use crate::entry::{Command, EntryTag, NO_TIMESTAMP};
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::shard::core::Shard;
 use crate::shard::entries::snapshot_record;
 use crate::shard::replica::Replica;
 use crate::versioned::{self, VersionedError};
 
-/// The version of a snapshot that a [`Head`] follows. All others keep version 1.
-const WITH_HEAD: u8 = 2;
+/// The version of a snapshot that a [`CleanSection`] follows. All others keep version 1.
+const WITH_CLEAN_SECTION: u8 = 2;
 
 /// The state of a group as of an applied index.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,31 +41,38 @@ impl GroupCheckpoint {
     /// # Errors
     /// If [`Self::encode`] cannot have written these bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, VersionedError> {
-        Ok(versioned::decode_extended::<Self, Head>(bytes, WITH_HEAD)?.0)
+        Ok(versioned::decode_extended::<Self, CleanSection>(bytes, WITH_CLEAN_SECTION)?.0)
     }
 }
 
-/// The WAL record of a snapshot, with the head of this replica. Heads never travel, and checkpoints lack
-/// them: a power failure may void a checkpoint, and the one before it would name cleaned segments that are
-/// gone.
-pub(super) fn snapshot_with_head(group: GroupId, snapshot: &Snapshot<Command>, head: &Head) -> Record {
+/// The WAL record of a snapshot, with the clean section of this replica. Sections never travel, and
+/// checkpoints lack them: a power failure may void a checkpoint, and the one before it would name cleaned
+/// segments that are gone.
+pub(super) fn snapshot_with_section(
+    group: GroupId,
+    snapshot: &Snapshot<Command>,
+    section: &CleanSection,
+) -> Record {
     let record = snapshot_record(group, snapshot);
-    if !head.exists() {
+    if !section.exists() {
         return record;
     }
-    let payload =
-        Payload::from_chunks(vec![versioned::extend(&record.payload.to_bytes(), WITH_HEAD, head).into()]);
+    let payload = Payload::from_chunks(vec![
+        versioned::extend(&record.payload.to_bytes(), WITH_CLEAN_SECTION, section).into(),
+    ]);
     Record { payload, ..record }
 }
 
-/// The head that the snapshot of a recovered group names; `None` if that snapshot is unreadable.
-pub(super) fn stored_head(recovered: &RecoveredGroup) -> Option<Head> {
+/// The clean section that the snapshot of a recovered group names; `None` if that snapshot is unreadable.
+pub(super) fn stored_section(recovered: &RecoveredGroup) -> Option<CleanSection> {
     let Some(snapshot) = &recovered.snapshot else {
-        return (recovered.bounds.start_index.0 == 0).then(Head::default);
+        return (recovered.bounds.start_index.0 == 0).then(CleanSection::default);
     };
-    let decoded =
-        versioned::decode_extended::<GroupCheckpoint, Head>(&snapshot.record.payload.to_bytes(), WITH_HEAD);
-    decoded.ok().map(|(_, head)| head.unwrap_or_default())
+    let decoded = versioned::decode_extended::<GroupCheckpoint, CleanSection>(
+        &snapshot.record.payload.to_bytes(),
+        WITH_CLEAN_SECTION,
+    );
+    decoded.ok().map(|(_, section)| section.unwrap_or_default())
 }
 
 /// The WAL record of a checkpoint as of the last entry that the replica has applied.

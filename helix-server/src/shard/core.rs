@@ -45,9 +45,9 @@ use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
 use crate::shard::channel::Nap;
 use crate::shard::checkpoint_queue::CheckpointQueue;
+use crate::shard::clean_section::{NamedSegments, named_segments};
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::early::EarlyMessages;
-use crate::shard::head::{NamedSegments, named_segments};
 use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
 use crate::shard::pair_state::{Arbitration, Pairs};
@@ -290,8 +290,8 @@ impl Shard {
             ShardMessage::CommittedRead { group, generation, range, entries } => {
                 self.guarded(group, |shard| shard.on_committed_read(group, generation, range, entries));
             }
-            ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete } => {
-                self.guarded(group, |shard| shard.on_snapshot_installed(group, &snapshot, head));
+            ShardMessage::SnapshotInstalled { group, snapshot, section, obsolete } => {
+                self.guarded(group, |shard| shard.on_snapshot_installed(group, &snapshot, section));
                 self.delete_obsolete(group, &obsolete);
             }
             ShardMessage::PeerLiveness { replica, liveness } => self.on_liveness(replica, liveness),
@@ -323,7 +323,7 @@ impl Shard {
             ShardMessage::LogStartRecorded { group, index, term, obsolete } => {
                 self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
             }
-            ShardMessage::Head(group, message) => self.on_head_message(group, message),
+            ShardMessage::CleanSection(group, message) => self.on_section_message(group, message),
             ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
             ShardMessage::Sealed { groups } => self.checkpoint_in_turn(groups),
             ShardMessage::CheckpointMetadata { index, done } => self.checkpoint_metadata(index, done),

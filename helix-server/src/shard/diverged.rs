@@ -12,7 +12,7 @@ use super::mailbox::{MoveMessage, ShardMessage};
 use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::reader::salvage::Salvage;
 
 /// The pause after a file could not be written.

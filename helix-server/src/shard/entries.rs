@@ -6,7 +6,7 @@ use helix_wal::{ReadError, ReadLimit, Record, RecordKind, Wal};
 use thiserror::Error;
 
 use crate::entry::{self, Command, ToWal};
-use crate::partition::head::CleanedSegmentId;
+use crate::partition::clean_section::CleanedSegmentId;
 
 /// The most entries read from the WAL at a time. Each takes memory in addition to its payload.
 pub(super) const MAX_RECORDS_PER_READ: usize = 4096;

@@ -8,7 +8,7 @@ use helix_raft::{GroupId, Index, Membership, Term};
 use helix_wal::{Lsn, Offset, Record, RecoveredGroup, StoredRecord};
 use tokio::sync::oneshot;
 
-use super::checkpoint::{GroupCheckpoint, checkpoint_record, snapshot_with_head, stored_head};
+use super::checkpoint::{GroupCheckpoint, checkpoint_record, snapshot_with_section, stored_section};
 use super::core::Shard;
 use super::entries::snapshot_record;
 use super::life_cycle::ReplicaEvent;
@@ -17,7 +17,7 @@ use crate::durable::directories::DirChange;
 use crate::entry::ToWal;
 use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::{CleanedSegmentId, Head};
+use crate::partition::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::view::PartitionView;
 
 /// A snapshot without state or members. At index 0 it clears a log.
@@ -55,7 +55,7 @@ impl Shard {
         view: &Arc<PartitionView>,
         copies: &BTreeMap<CleanedSegmentId, CleanedSegmentId>,
     ) -> Option<[Vec<Record>; 2]> {
-        let (group, head) = (view.group, view.head());
+        let (group, section) = (view.group, view.clean_section());
         self.context.partitions.get(group).filter(|now| Arc::ptr_eq(now, view))?;
         let (replica, status) = self.replicas.get(group).zip(self.raft.status(group))?;
         let (start, applied) = (replica.starts_after, replica.applied());
@@ -64,8 +64,10 @@ impl Shard {
             && (start.max(Index(1))..=status.stored_index).contains(&applied)
             && !self.work.refused_starts.contains(&group)
             && self.context.dirs.wal(view).bounds(group.to_wal())?.start_index == start.to_wal();
-        let (mut copied, term) =
-            (Head::clone(&head), self.raft.term_at(group, applied).filter(|_| is_settled)?.to_wal());
+        let (mut copied, term) = (
+            CleanSection::clone(&section),
+            self.raft.term_at(group, applied).filter(|_| is_settled)?.to_wal(),
+        );
         for segment in &mut copied.segments {
             segment.id = *copies.get(&segment.id)?;
         }
@@ -80,8 +82,8 @@ impl Shard {
         let snapshot =
             self.snapshot_at(group, start, self.raft.term_at(group, start)?, replica.start_offset)?;
         Some(
-            [&*head, &copied]
-                .map(|head| vec![snapshot_with_head(group, &snapshot, head), checkpoint.clone()]),
+            [&*section, &copied]
+                .map(|section| vec![snapshot_with_section(group, &snapshot, section), checkpoint.clone()]),
         )
     }
 
@@ -100,7 +102,7 @@ impl Shard {
         }
         let mut state = state.into_iter().map(|record| StoredRecord { record, lsn: Lsn(0) });
         let log = RecoveredGroup { bounds, checkpoint: state.next_back(), snapshot: state.next() };
-        self.name_segments(group, &stored_head(&log).unwrap_or_default());
+        self.name_segments(group, &stored_section(&log).unwrap_or_default());
         self.recovered.insert(group, log);
         if self.context.dir(group).number == number {
             self.on_recorded(group, number);

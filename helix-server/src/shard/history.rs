@@ -15,7 +15,7 @@ use super::replica::Machine;
 use crate::controller::commands::METADATA_GROUP;
 use crate::invariant::impossible;
 use crate::levels::Level;
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 
 /// By default the metadata's log keeps up to 16,384 entries, ...
 const SEGMENT_BYTES_PER_COMMAND: u64 = 8 << 10;
@@ -57,9 +57,9 @@ impl Shard {
         }
         if replica.start_offset == end.1
             && entries > max_entries.min(MAX_BARE_ENTRIES)
-            && !view.head().exists()
+            && !view.clean_section().exists()
         {
-            self.write_start(group, end, &Head::default());
+            self.write_start(group, end, &CleanSection::default());
         }
     }
 

@@ -6,11 +6,11 @@ use tracing::{debug, warn};
 
 use crate::env::Event;
 use crate::invariant::impossible;
-use crate::partition::head::{CleanedSegmentId, Head};
+use crate::partition::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::reader::limits;
-use crate::shard::checkpoint::{checkpoint_record, snapshot_with_head};
+use crate::shard::checkpoint::{checkpoint_record, snapshot_with_section};
 use crate::shard::core::Shard;
-use crate::shard::mailbox::{HeadMessage, ShardMessage};
+use crate::shard::mailbox::{SectionMessage, ShardMessage};
 use crate::shard::replica::Replica;
 
 impl Shard {
@@ -52,34 +52,44 @@ impl Shard {
         let Some(view) = self.context.partitions.get(group) else {
             return impossible!("the open partition {group} has no view");
         };
-        let (index, head) = (first_kept.prev(), view.head());
+        let (index, section) = (first_kept.prev(), view.clean_section());
         // A snapshot from the leader, or a later search, may have moved the start further in the meantime.
-        if index > replica.starts_after || head.starting_at(view.log_start()) != *head {
+        if index > replica.starts_after || section.starting_at(view.log_start()) != *section {
             tracing::info!(%group, %index, "moving the start of the log");
-            self.write_start(group, (index, base_offset), &head);
+            self.write_start(group, (index, base_offset), &section);
         }
     }
 
-    /// Writes again the snapshots with heads or segments that the WAL has refused, usually on a full disk.
+    /// Writes again the snapshots with clean sections or tiered segments that the WAL has refused, usually on
+    /// a full disk.
     pub(super) fn write_refused_starts(&mut self) {
         for group in std::mem::take(&mut self.work.refused_starts) {
             if let Some(view) = self.context.partitions.get(group) {
-                self.guarded(group, |shard| _ = shard.write_start(group, Default::default(), &view.head()));
+                self.guarded(group, |shard| {
+                    _ = shard.write_start(group, Default::default(), &view.clean_section())
+                });
             }
         }
     }
 
-    /// Publishes a head and writes the snapshot that names it. The log then begins after the index of `start`, at
-    /// its offset, unless it begins later already. Returns false if that does not fit the replica any more.
-    pub(super) fn write_start(&mut self, group: GroupId, start: (Index, Offset), head: &Head) -> bool {
+    /// Publishes a clean section and writes the snapshot that names it. The log then begins after the index
+    /// of `start`, at its offset, unless it begins later already. Returns false if that does not fit the
+    /// replica any more.
+    pub(super) fn write_start(
+        &mut self,
+        group: GroupId,
+        start: (Index, Offset),
+        section: &CleanSection,
+    ) -> bool {
         let Some((replica, view)) = self.replicas.get(group).zip(self.context.partitions.get(group)) else {
             return false;
         };
         let (index, offset) = start.max((replica.starts_after, replica.start_offset));
-        let head = head.starting_at(view.log_start());
-        // No record that clients may read must be left between the head or the segments, and the log.
-        let is_seamless = if head.exists() {
-            head.end == offset.0 as i64
+        let section = section.starting_at(view.log_start());
+        // No record that clients may read must be left between the clean section or the tiered segments, and
+        // the log.
+        let is_seamless = if section.exists() {
+            section.end == offset.0 as i64
         } else {
             view.segments().bridges(view.log_start(), offset.0 as i64)
         };
@@ -90,7 +100,7 @@ impl Shard {
         let Some(term) = self.raft.term_at(group, index) else { return false };
         let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
         let Some(checkpoint) = self.checkpoint_of(group) else { return false };
-        let obsolete = self.name_segments(group, &head);
+        let obsolete = self.name_segments(group, &section);
         let Some(replica) = self.replicas.get_mut(group) else {
             impossible!("taking a snapshot has closed group {group}");
             return false;
@@ -99,14 +109,16 @@ impl Shard {
         (replica.starts_after, replica.start_offset) = (index, offset);
         replica.checkpointed = replica.applied();
         // The snapshot invalidates earlier checkpoints and does not include what was applied after it.
-        let mut records =
-            vec![snapshot_with_head(group, &snapshot, &head), checkpoint_record(group, replica, &checkpoint)];
+        let mut records = vec![
+            snapshot_with_section(group, &snapshot, &section),
+            checkpoint_record(group, replica, &checkpoint),
+        ];
         if is_same_start && planted("head-in-checkpoint") {
             records.remove(0);
         }
-        let has_cleaned_segments = head.exists() || !obsolete.is_empty();
+        let has_cleaned_segments = section.exists() || !obsolete.is_empty();
         let is_repeated = has_cleaned_segments || view.segments().last().is_some();
-        view.set_head(head);
+        view.set_clean_section(section);
         if !obsolete.is_empty() && planted("pieces-go-first") {
             self.delete_obsolete(group, &obsolete);
             self.work.refused_starts.insert(group);
@@ -119,7 +131,7 @@ impl Shard {
             Err(error) => {
                 warn!(%group, %error, "the new start of a log was not recorded");
                 if is_repeated {
-                    shards.send(group, ShardMessage::Head(group, HeadMessage::StartRefused));
+                    shards.send(group, ShardMessage::CleanSection(group, SectionMessage::StartRefused));
                 }
             }
         });

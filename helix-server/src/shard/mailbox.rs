@@ -30,9 +30,9 @@ use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::partition::append_request::{AppendReply, AppendRequest};
+use crate::partition::clean_section::{CleanSection, CleanedSegmentId, SectionChange};
 use crate::partition::copy::CheckedCopy;
 use crate::partition::epochs::EpochNumbering;
-use crate::partition::head::{CleanedSegmentId, Head, HeadChange};
 use crate::partition::history::History;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
@@ -93,11 +93,11 @@ pub(crate) enum ShardMessage {
         range: CommittedRange,
         entries: Result<Vec<Entry<Command>>, Unreadable>,
     },
-    /// A snapshot is on disk, with this head and without the `obsolete` cleaned segments.
+    /// A snapshot is on disk, with this clean section and without the `obsolete` cleaned segments.
     SnapshotInstalled {
         group: GroupId,
         snapshot: helix_raft::Snapshot<Command>,
-        head: Head,
+        section: CleanSection,
         obsolete: Vec<CleanedSegmentId>,
     },
     /// A node became reachable or unreachable.
@@ -119,8 +119,8 @@ pub(crate) enum ShardMessage {
     FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
     /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` cleaned segments.
     LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<CleanedSegmentId> },
-    /// Concerns the head of a compacted partition.
-    Head(GroupId, HeadMessage),
+    /// Concerns the clean section of a compacted partition.
+    CleanSection(GroupId, SectionMessage),
     /// Concerns this replica of a tiered partition.
     Tier(Arc<PartitionView>, TierMessage),
     /// Damaged entries of a group have been repaired.
@@ -225,17 +225,17 @@ pub(crate) struct ClosedReplica {
     pub(crate) segments: BTreeSet<CleanedSegmentId>,
 }
 
-/// What a shard is told about the head of a group.
+/// What a shard is told about the clean section of a group.
 #[derive(Debug)]
-pub(crate) enum HeadMessage {
-    /// The WAL has not stored a snapshot with a head.
+pub(crate) enum SectionMessage {
+    /// The WAL has not stored a snapshot with a clean section.
     StartRefused,
     /// The deletion of the group with these cleaned segments is durable.
     GroupDeleted { obsolete: Vec<CleanedSegmentId> },
     /// This node leads the group, whose records are old enough to be compacted below this offset.
     Allow { end: i64 },
     /// A pass or a snapshot transfer has new cleaned segments. `reply` tells whether they were taken.
-    Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
+    Change { new: Box<NewSection>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
 }
 
 #[derive(Debug)]
@@ -248,20 +248,20 @@ pub(crate) enum TierMessage {
     Trim { end: i64 },
 }
 
-/// A change for the head of a replica.
+/// A change for the clean section of a replica.
 #[derive(Debug)]
-pub(crate) struct NewHead {
+pub(crate) struct NewSection {
     /// Identifies the replica.
     pub(crate) view: Arc<PartitionView>,
-    pub(crate) change: HeadChange,
-    pub(crate) cause: HeadCause,
+    pub(crate) change: SectionChange,
+    pub(crate) cause: SectionCause,
 }
 
-/// Where a change for a head comes from.
+/// Where a change for a clean section comes from.
 #[derive(Debug)]
-pub(crate) enum HeadCause {
+pub(crate) enum SectionCause {
     Pass,
-    /// With this change, the pass has been through the whole head.
+    /// With this change, the pass has been through the whole clean section.
     EndOfPass,
     /// A snapshot transfer, after damage.
     Repair,
@@ -497,13 +497,20 @@ impl Shards {
         self.send(group, ShardMessage::AdvanceLogStart { group, log_start });
     }
 
-    /// Changes the head of a replica; see `Shard::change_head`.
-    pub(crate) async fn change_head(&self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
+    /// Changes the clean section of a replica; see `Shard::change_clean_section`.
+    pub(crate) async fn change_clean_section(
+        &self,
+        new: NewSection,
+        first_kept: Option<(Index, Offset)>,
+    ) -> bool {
         let (reply, answer) = oneshot::channel();
         let group = new.view.group;
         self.send(
             group,
-            ShardMessage::Head(group, HeadMessage::Change { new: Box::new(new), first_kept, reply }),
+            ShardMessage::CleanSection(
+                group,
+                SectionMessage::Change { new: Box::new(new), first_kept, reply },
+            ),
         );
         answer.await.unwrap_or(false)
     }

@@ -15,7 +15,7 @@ use crate::entry::{Command, ToRaft, ToWal};
 use crate::env::Event;
 use crate::ids::Offset;
 use crate::invariant::impossible;
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
 use crate::partition::view::PartitionView;
@@ -25,7 +25,7 @@ use crate::shard::checkpoint_queue::CHECKPOINT_PARTS;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::delete_record;
 use crate::shard::life_cycle::ReplicaEvent;
-use crate::shard::mailbox::{HeadMessage, ShardMessage};
+use crate::shard::mailbox::{SectionMessage, ShardMessage};
 use crate::shard::members::RECONCILE_TICKS;
 use crate::shard::replica::Replica;
 
@@ -175,7 +175,8 @@ impl Shard {
         self.change_state(group, ReplicaEvent::Deleted);
         self.recovered.remove(&group);
         self.context.leaders.forget(group);
-        let (shards, obsolete) = (self.context.shards.clone(), self.name_segments(group, &Head::default()));
+        let (shards, obsolete) =
+            (self.context.shards.clone(), self.name_segments(group, &CleanSection::default()));
         let votes = Arc::clone(&self.context.votes);
         // An offline directory deletes its copy when it is back.
         let dirs = Arc::clone(&self.context.dirs);
@@ -192,7 +193,10 @@ impl Shard {
                 return warn!(%group, %error, "the deletion was not recorded; the next start repeats it");
             }
             if !obsolete.is_empty() {
-                shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete }));
+                shards.send(
+                    group,
+                    ShardMessage::CleanSection(group, SectionMessage::GroupDeleted { obsolete }),
+                );
             }
             if !dirs.is_single() {
                 dirs.change(DirChange::Deleted(group), || {});

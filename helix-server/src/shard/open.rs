@@ -22,9 +22,9 @@ use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::extras::Extras;
 use crate::shard::checkpoint::GroupCheckpoint;
+use crate::shard::clean_section::opened_section;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
-use crate::shard::head::opened_head;
 use crate::shard::life_cycle::{AtDamage, Origin, ReplicaEvent};
 use crate::shard::mailbox::WantedPartition;
 use crate::shard::record::{Assignment, Contents, Prepared, TopicSettings};
@@ -197,9 +197,9 @@ impl Shard {
         recovered: Option<&RecoveredGroup>,
     ) -> Result<(Resume, Machine), String> {
         let (resume, checkpoint, extras) = resume_partition(recovered, self.context.env.stamp_ms())?;
-        let head = recovered.map(|recovered| opened_head(recovered, &checkpoint));
+        let section = recovered.map(|recovered| opened_section(recovered, &checkpoint));
         let partition = self.partition_from(group, topic, checkpoint);
-        partition.view().set_head(head.unwrap_or_default());
+        partition.view().set_clean_section(section.unwrap_or_default());
         extras.publish(partition.view());
         Ok((resume, Machine::Partition(Box::new(partition))))
     }
@@ -397,7 +397,7 @@ impl Shard {
         self.assume_founders(group);
         self.apply_durability(group);
         self.follow_takeover(group);
-        self.check_head(group);
+        self.check_clean_section(group);
         debug!(%group, %applied, "replica opened");
         Ok(())
     }

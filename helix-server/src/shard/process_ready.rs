@@ -23,9 +23,9 @@ use crate::invariant::impossible;
 use crate::log_dirs::LogDir;
 use crate::ops::fatal::Fatal;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::shard::Shards;
-use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_head};
+use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_section};
 use crate::shard::core::Shard;
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_wal};
 use crate::shard::life_cycle::ReplicaEvent;
@@ -496,12 +496,12 @@ impl Shard {
 
     /// Replaces a group's log with a snapshot, on disk first, then in memory.
     fn install(&mut self, group: GroupId, snapshot: Snapshot<Command>) {
-        let head = self.head_to_install(group, snapshot.index);
-        let obsolete = self.name_segments(group, &head);
+        let section = self.section_to_install(group, snapshot.index);
+        let obsolete = self.name_segments(group, &section);
         let Some(replica) = self.replicas.get_mut(group) else { return };
         (replica.starts_after, replica.start_offset) = (snapshot.index, snapshot.payload.base_offset);
         replica.checkpointed = snapshot.index;
-        let record = snapshot_with_head(group, &snapshot, &head);
+        let record = snapshot_with_section(group, &snapshot, &section);
         self.context
             .env
             .show(group, &Event::InstallingSnapshot { index: snapshot.index, term: snapshot.term });
@@ -511,7 +511,8 @@ impl Shard {
             helix_wal::Durability::Synced,
             move |result| match result {
                 Ok(()) => {
-                    shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete });
+                    shards
+                        .send(group, ShardMessage::SnapshotInstalled { group, snapshot, section, obsolete });
                 }
                 Err(error) => fatal.report(format!("a snapshot could not be stored: {error}")),
             },
@@ -519,7 +520,12 @@ impl Shard {
     }
 
     /// The snapshot is on disk: installs it in the state machine and the core.
-    pub(super) fn on_snapshot_installed(&mut self, group: GroupId, snapshot: &Snapshot<Command>, head: Head) {
+    pub(super) fn on_snapshot_installed(
+        &mut self,
+        group: GroupId,
+        snapshot: &Snapshot<Command>,
+        section: CleanSection,
+    ) {
         let Some(replica) = self.replicas.get_mut(group) else { return };
         let next_offset = snapshot.payload.base_offset;
         let bytes = match GroupCheckpoint::decode(&snapshot.payload.payload.to_bytes()) {
@@ -532,7 +538,7 @@ impl Shard {
                     .map(|(checkpoint, extras)| {
                         partition.install(checkpoint, snapshot.term);
                         extras.publish(partition.view());
-                        partition.view().set_head(head);
+                        partition.view().set_clean_section(section);
                     })
                     .map_err(|error| error.to_string())
             }

@@ -1,4 +1,5 @@
-//! Releases replicas of partitions that have moved away: deletes their logs and heads, as a reset does.
+//! Releases replicas of partitions that have moved away: deletes their logs and clean sections, as a reset
+//! does.
 //!
 //! The partition may move back. So term and vote stay, and the WAL gets no deletion, which would be final.
 

@@ -25,7 +25,7 @@ use crate::env::Env;
 use crate::ids::NodeId;
 use crate::log_dirs::LogDirs;
 use crate::ops::metrics::Metrics;
-use crate::partition::reader::head::HEAD_INDEX;
+use crate::partition::reader::clean_section::CLEAN_SECTION_INDEX;
 use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::RepairMessage;
@@ -105,10 +105,10 @@ impl Repairs {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Reports an entry that cannot be read, or a head.
+    /// Reports an entry that cannot be read, or a clean section.
     pub(crate) fn report(&self, group: GroupId, index: Index) {
-        if index == HEAD_INDEX {
-            return self.inner.parts.snapshot_transfers.want(group, Need::Head);
+        if index == CLEAN_SECTION_INDEX {
+            return self.inner.parts.snapshot_transfers.want(group, Need::CleanSection);
         }
         let known = {
             let mut known = self.inner.known.lock();
@@ -131,8 +131,8 @@ impl Repairs {
     /// The disk has failed to read the record at this offset. One place of a group is repaired at a time.
     pub(crate) fn report_unreadable(&self, view: &PartitionView, offset: i64) {
         let group = view.group;
-        if offset < view.head().end {
-            return self.report(group, HEAD_INDEX);
+        if offset < view.clean_section().end {
+            return self.report(group, CLEAN_SECTION_INDEX);
         }
         if self.inner.known.lock().iter().any(|(known, _)| *known == group) {
             return;

@@ -11,8 +11,8 @@ use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
 use crate::entry::OffsetTrack;
 use crate::partition::Partition;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::extras::Extras;
-use crate::partition::head::Head;
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
@@ -30,8 +30,8 @@ pub(super) struct Replica {
     pub(super) starts_after: Index,
     /// The offset of the first entry after `starts_after`.
     pub(super) start_offset: Offset,
-    /// The head for the snapshot at this index, while the Raft core decides on that snapshot.
-    pub(super) transferred: Option<(Index, Head)>,
+    /// The clean section for the snapshot at this index, while the Raft core decides on that snapshot.
+    pub(super) transferred: Option<(Index, CleanSection)>,
     /// The index of the last checkpoint handed to the WAL.
     pub(super) checkpointed: Index,
     /// The term of the last applied entry.

@@ -15,7 +15,7 @@ use crate::durable::suspect::SuspectLogUpdate;
 use crate::env::Event;
 use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::snapshot_record;
@@ -121,7 +121,7 @@ impl Shard {
     /// The log has been deleted: opens the replica again, empty, unless it is released.
     pub(super) fn end_reset(&mut self, group: GroupId, after: AfterReset) -> Result<(), String> {
         self.context.env.show(group, &Event::LogDiscarded);
-        let obsolete = self.name_segments(group, &Head::default());
+        let obsolete = self.name_segments(group, &CleanSection::default());
         self.delete_obsolete(group, &obsolete);
         // No group counts on a released log, whatever it has lost.
         if after != AfterReset::Recover

@@ -15,7 +15,7 @@ use super::replica::Replica;
 use crate::budget::Permit;
 use crate::partition::batch::BatchHeader;
 use crate::partition::batch::codec::FetchedBatch;
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::segments::Segment;
@@ -170,7 +170,7 @@ fn build(
     let mut wanted =
         Wanted { group: view.group, offset: offsets.start, end: offsets.end, max_bytes: STEP_BYTES };
     while wanted.offset < wanted.end {
-        let Some((entries, next)) = records::scan(wal, view, &Head::default(), wanted)? else {
+        let Some((entries, next)) = records::scan(wal, view, &CleanSection::default(), wanted)? else {
             return Ok(None);
         };
         for entry in entries {

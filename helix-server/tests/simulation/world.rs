@@ -182,11 +182,12 @@ impl World {
         }
     }
 
-    /// Whether no node keeps a cleaned segment that belongs to no head: nothing would ever delete it.
+    /// Whether no node keeps a cleaned segment that belongs to no clean section: nothing would ever delete
+    /// it.
     fn names_all_cleaned_segments(&self) -> Result<(), String> {
         match self.nodes.services().iter().map(|node| node.broker.loose_pieces()).sum::<usize>() {
             0 => Ok(()),
-            count => Err(format!("{count} cleaned segments belong to no head")),
+            count => Err(format!("{count} cleaned segments belong to no clean section")),
         }
     }
 

@@ -149,7 +149,7 @@ fn await_described(cluster: &Cluster, wanted: &str) {
 }
 
 /// Deletes the files with compacted records. No other segment is so small.
-fn lose_heads(cluster: &mut Cluster, nodes: &[u32]) {
+fn lose_clean_sections(cluster: &mut Cluster, nodes: &[u32]) {
     cluster.kill_all(nodes).or_panic();
     for (path, _) in nodes.iter().flat_map(|node| segments(cluster, *node)) {
         if fs::metadata(&path).or_panic().len() < 1 << 20 {
@@ -160,7 +160,7 @@ fn lose_heads(cluster: &mut Cluster, nodes: &[u32]) {
 }
 
 #[test]
-fn a_lost_head_is_copied_and_no_node_may_stop_until_then() {
+fn a_lost_clean_section_is_copied_and_no_node_may_stop_until_then() {
     let settings = [("log.cleaner.backoff.ms", "100"), ("helix.wal.reclaim.interval.ms", "86400000")];
     let mut cluster = start_cluster("lost-head", 3, &[&SETTINGS[..], &settings].concat());
     let table = Table::small("table", 2, &[("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
@@ -183,9 +183,9 @@ fn a_lost_head_is_copied_and_no_node_may_stop_until_then() {
     };
     let (holders, other) = await_holders(&cluster);
 
-    // In the end, both heads are copies.
+    // In the end, both clean sections are copies.
     for node in &holders {
-        lose_heads(&mut cluster, &[*node]);
+        lose_clean_sections(&mut cluster, &[*node]);
         let copied = wait::until("the copy", DEADLINE, || {
             cluster.log(*node).contains("copied the compacted records").then_some(()).ok_or_else(String::new)
         });
@@ -194,7 +194,7 @@ fn a_lost_head_is_copied_and_no_node_may_stop_until_then() {
     }
     assert_eq!(table.await_compacted(&cluster.bootstrap()).or_panic().end, 1000);
 
-    lose_heads(&mut cluster, &holders);
+    lose_clean_sections(&mut cluster, &holders);
     await_described(&cluster, "damaged, and can't be copied");
     let refusal = await_can_stop(&cluster, other, 503);
     assert!(refusal.contains("copying the compacted records of table-0"), "{refusal}");

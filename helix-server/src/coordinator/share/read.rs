@@ -7,7 +7,7 @@ use super::window::Batch;
 use crate::broker::fetch;
 use crate::ordered::CollectOrdered;
 use crate::partition::batch::BatchHeader;
-use crate::partition::reader::records::end_of_head;
+use crate::partition::reader::records::end_of_clean_section;
 use crate::partition::reader::trimmed_end;
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
@@ -53,7 +53,8 @@ async fn read_local(
 ) -> Result<Option<(Slice, Vec<Aborted>)>, fetch::FetchError> {
     let last_stable = reads_committed.then(|| view.last_stable());
     let slice = fetch::read(broker, view, from, max_bytes, true).await?;
-    let slice = (slice.bytes == 0 && !slice.cut).then(|| end_of_head(view, from)).flatten().unwrap_or(slice);
+    let slice =
+        (slice.bytes == 0 && !slice.cut).then(|| end_of_clean_section(view, from)).flatten().unwrap_or(slice);
     match last_stable {
         Some(end) => fetch::with_aborted(broker, view, from, slice.before(end)).await,
         None => Ok(Some((slice, Vec::new()))),

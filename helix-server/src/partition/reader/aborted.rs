@@ -8,7 +8,7 @@ use helix_wal::{LogIndex, Offset, ReadError, ReadLimit, Record, Wal};
 use super::records::{self, Wanted};
 use crate::entry::ToWal;
 use crate::partition::batch::{BatchHeader, Marker};
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::marker_windows::Window;
 use crate::partition::slices::{self, Slice};
 use crate::partition::transactions::{Aborted, SHORT_OFFSETS};
@@ -63,8 +63,8 @@ fn extend(
     while !is_enough(window) {
         let offset = window.offsets.end;
         let wanted = Wanted { group: view.group, offset, end: view.high_watermark(), max_bytes: STEP_BYTES };
-        // A head has no markers, so only the log counts.
-        let scanned = records::scan(wal, view, &Head::default(), wanted)?;
+        // A clean section has no markers, so only the log counts.
+        let scanned = records::scan(wal, view, &CleanSection::default(), wanted)?;
         let Some((entries, next)) = scanned.filter(|(_, next)| *next > offset) else { return Ok(false) };
         entries.iter().flat_map(markers).for_each(|(marker, at)| window.note(&marker, at));
         window.offsets.end = next;

@@ -2,7 +2,7 @@
 
 use helix_wal::{GroupId, LogIndex, Offset, Payload, ReadError, ReadLimit, Wal};
 
-use super::head::{in_segment, with_head};
+use super::clean_section::{in_segment, with_clean_section};
 use super::records::has_records;
 use super::{local_start, trimmed_end};
 use crate::entry::ToWal;
@@ -20,15 +20,15 @@ pub(crate) fn first_at_or_after(
     let (group, log_start, high_watermark) =
         (view.group.to_wal(), local_start(wal, view), view.high_watermark());
     let since = Since { wal, lookup, group, target_ms, log_start, high_watermark };
-    with_head(view, |head| {
-        for segment in head.segments_from(log_start) {
+    with_clean_section(view, |section| {
+        for segment in section.segments_from(log_start) {
             if let Some(found) =
                 in_segment(wal, view, segment, |group| Since { group, ..since }.find_indexed())?
             {
                 return Ok(Some(found));
             }
         }
-        Since { log_start: log_start.max(head.end), ..since }.find()
+        Since { log_start: log_start.max(section.end), ..since }.find()
     })
 }
 
@@ -38,9 +38,9 @@ pub(crate) fn written_ms(wal: &Wal, view: &PartitionView, offset: i64) -> Option
         return view.segments().at(offset).map(|it| it.written_ms);
     }
     let at = Offset(u64::try_from(offset).ok()?);
-    let head = view.head();
+    let section = view.clean_section();
     let groups =
-        head.segments_from(offset).iter().map(|segment| segment.id.group()).chain([view.group.to_wal()]);
+        section.segments_from(offset).iter().map(|segment| segment.id.group()).chain([view.group.to_wal()]);
     let written_ms = groups.map(|group| wal.written_at(group, at)).find_map(Result::transpose)?;
     written_ms.ok().filter(|written_ms| *written_ms >= 0)
 }
@@ -125,9 +125,9 @@ pub(crate) fn of_max_timestamp(
     lookup: &Lookup,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
     let high_watermark = view.high_watermark();
-    with_head(view, |head| {
+    with_clean_section(view, |section| {
         let mut found = Vec::new();
-        for segment in head.segments_from(view.log_start()) {
+        for segment in section.segments_from(view.log_start()) {
             found.extend(in_segment(wal, view, segment, |segment| {
                 newest_of(wal, lookup, segment, high_watermark)
             })?);

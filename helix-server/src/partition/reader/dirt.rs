@@ -5,30 +5,30 @@ use helix_wal::Wal;
 use crate::entry::ToWal;
 use crate::levels::Level;
 use crate::ops::compaction_report::CompactionReport;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::compaction_status::{Activity, CompactionStatus, KeptBatch};
-use crate::partition::head::Head;
 use crate::partition::view::PartitionView;
 
 const MILLION: u64 = 1_000_000;
 
-/// The sizes of a replica's log and head.
+/// The sizes of a replica's log and clean section.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Dirt {
     /// The first dirty offset.
     pub(crate) start: i64,
     log_offsets: u64,
     log_bytes: u64,
-    head_bytes: u64,
+    clean_bytes: u64,
 }
 
 impl Dirt {
     /// `None` if the replica has no log here.
-    pub(crate) fn of(wal: &Wal, view: &PartitionView, head: &Head) -> Option<Self> {
+    pub(crate) fn of(wal: &Wal, view: &PartitionView, section: &CleanSection) -> Option<Self> {
         wal.bounds(view.group.to_wal()).map(|log| Self {
-            start: head.end.max(view.log_start()),
+            start: section.end.max(view.log_start()),
             log_offsets: log.next_offset.0 - log.start_offset.0,
             log_bytes: log.bytes,
-            head_bytes: head.bytes(),
+            clean_bytes: section.bytes(),
         })
     }
 
@@ -41,14 +41,14 @@ impl Dirt {
     /// Their share of all bytes below `end`, in millionths.
     pub(crate) fn ppm(&self, end: i64) -> u64 {
         let bytes = u128::from(self.bytes(end));
-        (bytes * u128::from(MILLION) / (bytes + u128::from(self.head_bytes)).max(1)) as u64
+        (bytes * u128::from(MILLION) / (bytes + u128::from(self.clean_bytes)).max(1)) as u64
     }
 }
 
 /// `None` unless the partition's policy is `compact`. `level` is the feature level in force.
 pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<CompactionReport> {
-    let head = view.config().compacts.then(|| view.head())?;
-    let (dirt, status) = (Dirt::of(wal, view, &head)?, view.compaction_status().clone());
+    let section = view.config().compacts.then(|| view.clean_section())?;
+    let (dirt, status) = (Dirt::of(wal, view, &section)?, view.compaction_status().clone());
     let (state, reason) = match &status.activity {
         Activity::Failed(reason) => ("failed", reason.clone()),
         _ => {
@@ -68,7 +68,7 @@ pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<Co
     };
     Some(CompactionReport {
         dirty_ratio: dirt.ppm(view.high_watermark()) as f64 / MILLION as f64,
-        last_pass_ms: status.last_pass_ms.or(head.progress.cleaned_ms()),
+        last_pass_ms: status.last_pass_ms.or(section.progress.cleaned_ms()),
         due_since_ms: status.due_since_ms,
         freed_bytes: status.freed_bytes,
         keyless_records: status.keyless_records,

@@ -3,11 +3,11 @@
 use helix_raft::{GroupId, Index};
 use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
-use super::head::{in_segment, page_at, with_head};
+use super::clean_section::{in_segment, page_at, with_clean_section};
 use super::trimmed_end;
 use crate::entry::ToWal;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
-use crate::partition::head::Head;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 
@@ -44,10 +44,10 @@ fn log_start_with(
     trimmed: i64,
 ) -> Result<Option<i64>, ReadError> {
     let (current, end) = (view.log_start(), view.high_watermark());
-    with_head(view, |head| {
-        // Right after a pass, the log still has what the head has too.
+    with_clean_section(view, |section| {
+        // Right after a pass, the log still has what the clean section has too.
         let overlaps =
-            wal.bounds(view.group.to_wal()).is_some_and(|log| (log.start_offset.0 as i64) < head.end);
+            wal.bounds(view.group.to_wal()).is_some_and(|log| (log.start_offset.0 as i64) < section.end);
         if current >= end || overlaps || !view.segments().bridges(current, trimmed) {
             return Ok(None);
         }
@@ -56,7 +56,7 @@ fn log_start_with(
             let oldest_ms = limits.now_ms.saturating_sub(limits.retention_ms);
             let remote =
                 view.segments().up_to(trimmed).find(|it| it.written_ms >= oldest_ms).map(|it| it.start);
-            start = start.max(match first_young_in_head(wal, view, head, oldest_ms)?.or(remote) {
+            start = start.max(match first_young_in_section(wal, view, section, oldest_ms)?.or(remote) {
                 Some(offset) => offset,
                 None => first_young(wal, view.group, 0, oldest_ms)?.unwrap_or(end),
             });
@@ -68,7 +68,7 @@ fn log_start_with(
                     let left_bytes = bytes.saturating_sub(wal.log_bytes(view.group.to_wal())?);
                     view.segments().first_of_newest(trimmed, left_bytes)
                 }
-                None => first_of_newest_in_head(wal, view, head, bytes)?,
+                None => first_of_newest_in_section(wal, view, section, bytes)?,
             });
         }
         Ok(Some(start.min(end)).filter(|start| *start > current))
@@ -110,15 +110,16 @@ pub(crate) fn first_within_newest(wal: &Wal, group: GroupId, bytes: u64) -> Resu
     Ok(wal.base_offset_at(group.to_wal(), index.next())?.map_or(i64::MAX, |base| base.0 as i64))
 }
 
-/// The end of the batches of the head that are all older than `oldest_ms`. `None` if that is the whole head.
-fn first_young_in_head(
+/// The end of the batches of the clean section that are all older than `oldest_ms`. `None` if that is the
+/// whole section.
+fn first_young_in_section(
     wal: &Wal,
     view: &PartitionView,
-    head: &Head,
+    section: &CleanSection,
     oldest_ms: i64,
 ) -> Result<Option<i64>, ReadError> {
     let mut start = 0;
-    for segment in head.segments_from(view.log_start()) {
+    for segment in section.segments_from(view.log_start()) {
         let page = in_segment(wal, view, segment, |segment| {
             let first = page_at(wal, segment, view.log_start())?;
             let Some(index) = wal.next_written_since(segment, first, oldest_ms)? else { return Ok(None) };
@@ -141,17 +142,17 @@ fn first_young_in_head(
 }
 
 /// Where the pages begin that hold the newest `bytes` together with the whole log; 0 if all of them are needed.
-fn first_of_newest_in_head(
+fn first_of_newest_in_section(
     wal: &Wal,
     view: &PartitionView,
-    head: &Head,
+    section: &CleanSection,
     bytes: u64,
 ) -> Result<i64, ReadError> {
     let mut left_bytes = match wal.log_bytes(view.group.to_wal()) {
         Err(ReadError::UnknownGroup(_)) => bytes,
         log_bytes => bytes.saturating_sub(log_bytes?),
     };
-    for segment in head.segments.iter().rev() {
+    for segment in section.segments.iter().rev() {
         if left_bytes <= segment.bytes {
             return in_segment(wal, view, segment, |segment| {
                 wal.index_keeping(segment, left_bytes)?

@@ -3,8 +3,8 @@
 
 pub(crate) mod aborted;
 pub(crate) mod by_time;
+pub(crate) mod clean_section;
 pub(crate) mod dirt;
-pub(crate) mod head;
 pub(crate) mod limits;
 pub(crate) mod records;
 pub(crate) mod salvage;
@@ -16,7 +16,7 @@ use crate::partition::view::PartitionView;
 
 /// The bytes that a partition takes on this node's disk; `None` if it has no log here.
 pub(crate) fn stored_bytes(wal: &Wal, view: &PartitionView) -> Option<u64> {
-    wal.bounds(view.group.to_wal()).map(|bounds| bounds.bytes + view.head().bytes())
+    wal.bounds(view.group.to_wal()).map(|bounds| bounds.bytes + view.clean_section().bytes())
 }
 
 /// Only the store has the records from the log start up to this offset. It is 0 without segments.

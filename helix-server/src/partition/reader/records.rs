@@ -1,14 +1,14 @@
-//! Reads record batches from the WAL: those of the head first, then those of the log.
+//! Reads record batches from the WAL: those of the clean section first, then those of the log.
 
 use helix_raft::{GroupId, planted};
 use helix_wal::{
     ComingRead, LogIndex, Offset, ReadError, ReadLimit, ReadPlan, Record, RecordKind, StoredRecord, Wal,
 };
 
-use super::head::{in_segment, with_head};
+use super::clean_section::{in_segment, with_clean_section};
 use crate::entry::{EntryTag, ToWal};
 use crate::partition::batch::thin::empty_at;
-use crate::partition::head::{CleanedSegment, Head};
+use crate::partition::clean_section::{CleanSection, CleanedSegment};
 use crate::partition::slices::{self, Slice};
 use crate::partition::view::PartitionView;
 
@@ -37,7 +37,7 @@ pub(crate) enum Stored {
     Records(Slice),
     /// The log now begins after the offset.
     Removed,
-    /// The offset is in a head that this replica may not show yet.
+    /// The offset is in a clean section that this replica may not show yet.
     Hidden,
 }
 
@@ -59,22 +59,22 @@ pub(crate) fn read(
     wanted: Wanted,
     at_least_one: bool,
 ) -> Result<Stored, ReadError> {
-    with_head(view, |head| {
-        if wanted.offset >= head.end {
+    with_clean_section(view, |section| {
+        if wanted.offset >= section.end {
             return read_log(wal, plan, wanted, at_least_one);
         }
-        if !view.may_show(head) {
+        if !view.may_show(section) {
             return Ok(if planted("hidden-head-is-empty") {
                 Stored::Records(Slice::default())
             } else {
                 Stored::Hidden
             });
         }
-        match head.segments_from(wanted.offset).first() {
+        match section.segments_from(wanted.offset).first() {
             Some(segment) => {
                 in_segment(wal, view, segment, |segment| read_segment(wal, segment, wanted, at_least_one))
             }
-            None => read_log(wal, plan, Wanted { offset: head.end, ..wanted }, at_least_one),
+            None => read_log(wal, plan, Wanted { offset: section.end, ..wanted }, at_least_one),
         }
     })
 }
@@ -110,17 +110,17 @@ fn read_segment(
 
 /// The next pages of a cleaned segment, or the next entries with records before `wanted.end`, past the
 /// caches. Also returns the offset at which to continue. `None` if retention or a snapshot has removed them
-/// since `head` was current.
+/// since `section` was current.
 pub(crate) fn scan(
     wal: &Wal,
     view: &PartitionView,
-    head: &Head,
+    section: &CleanSection,
     wanted: Wanted,
 ) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
-    if let Some(segment) = head.segments_from(wanted.offset).first() {
+    if let Some(segment) = section.segments_from(wanted.offset).first() {
         return scan_segment(wal, view, segment, wanted);
     }
-    let offset = wanted.offset.max(head.end);
+    let offset = wanted.offset.max(section.end);
     if offset >= wanted.end {
         return Ok(Some((Vec::new(), wanted.end)));
     }
@@ -145,7 +145,7 @@ fn scan_segment(
             let next = pages.last().map_or(segment.end, |last| last.next_offset().0 as i64);
             Ok(Some((pages, next)))
         }
-        Err(_) if !view.head().segments.contains(segment) => Ok(None),
+        Err(_) if !view.clean_section().segments.contains(segment) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -176,14 +176,14 @@ fn read_up_to_damage(
     }
 }
 
-/// An empty batch at the end of the head, if that has no record from `offset` on. Its last records were
-/// aborted or damaged, and clients get to the end of a partition only with a batch.
-pub(crate) fn end_of_head(view: &PartitionView, offset: i64) -> Option<Slice> {
-    let head = view.head();
-    if offset >= head.end || !head.segments_from(offset).is_empty() || !view.may_show(&head) {
+/// An empty batch at the end of the clean section, if that has no record from `offset` on. Its last records
+/// were aborted or damaged, and clients get to the end of a partition only with a batch.
+pub(crate) fn end_of_clean_section(view: &PartitionView, offset: i64) -> Option<Slice> {
+    let section = view.clean_section();
+    if offset >= section.end || !section.segments_from(offset).is_empty() || !view.may_show(&section) {
         return None;
     }
-    let batch = empty_at(head.end - 1, view.epochs().epoch_at(head.end - 1).unwrap_or(-1));
+    let batch = empty_at(section.end - 1, view.epochs().epoch_at(section.end - 1).unwrap_or(-1));
     Some(Slice { chunks: vec![batch.to_vec().into()], bytes: batch.len(), cut: false })
 }
 
@@ -278,17 +278,17 @@ mod tests {
         assert_eq!(bytes_at(0), None);
     }
 
-    /// An empty result would let a reader skip the head.
+    /// An empty result would let a reader skip the clean section.
     #[test]
-    fn a_head_is_hidden_until_the_log_has_the_records_that_superseded_its_own() {
+    fn a_clean_section_is_hidden_until_the_log_has_the_records_that_superseded_its_own() {
         let options = WalOptions { segment_bytes: 1 << 16, ..WalOptions::default() };
         let (wal, _) = Wal::open_stepped(Arc::new(FaultyDisk::new(1)), options).unwrap();
         let is_hidden = |high_watermark| {
             let config = Arc::new(TopicConfig::resolve(&Default::default(), &Default::default()));
             let view = PartitionView::new(GroupId(1), config, 0, high_watermark, Default::default());
-            let mut head = Head::lost(5);
-            head.progress.through = 8;
-            view.set_head(head);
+            let mut section = CleanSection::lost(5);
+            section.progress.through = 8;
+            view.set_clean_section(section);
             let wanted = Wanted { group: GroupId(1), offset: 0, end: high_watermark, max_bytes: 1 << 20 };
             matches!(read(&wal, &ReadPlan::default(), &view, wanted, true), Ok(Stored::Hidden))
         };

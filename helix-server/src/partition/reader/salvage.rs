@@ -12,7 +12,7 @@ use crate::entry::ToWal;
 use crate::partition::batch::export::Exported;
 use crate::partition::batch::stored::StoredRecords;
 use crate::partition::batch::{Allowance, BatchHeader, Effort, Marker};
-use crate::partition::head::{CleanedSegmentId, Head};
+use crate::partition::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 
@@ -35,15 +35,15 @@ impl Salvage {
         self.view.as_ref().map_or(0, |view| view.log_start())
     }
 
-    fn head(&self) -> Arc<Head> {
-        self.view.as_ref().map(|view| view.head()).unwrap_or_default()
+    fn clean_section(&self) -> Arc<CleanSection> {
+        self.view.as_ref().map(|view| view.clean_section()).unwrap_or_default()
     }
 
     /// Writes the lines of `consume --json`, without aborted records. Returns the number of unreadable places.
     pub(crate) fn export(&self, out: &mut impl Write) -> io::Result<usize> {
-        let head = self.head();
-        let (aborted, mut unreadable) = (self.aborted(&head)?, 0);
-        let damaged = self.for_each_batch(&head, |header, batch| {
+        let section = self.clean_section();
+        let (aborted, mut unreadable) = (self.aborted(&section)?, 0);
+        let damaged = self.for_each_batch(&section, |header, batch| {
             let place = (header.producer_id, header.base_offset);
             let last = aborted.range((header.producer_id, 0)..=place).next_back();
             if !header.is_control() && last.is_none_or(|(_, end)| *end < header.base_offset) {
@@ -51,7 +51,7 @@ impl Salvage {
             }
             Ok(())
         })?;
-        if head != self.head() {
+        if section != self.clean_section() {
             return Err(io::Error::other("compaction has changed them meanwhile"));
         }
         Ok(damaged + unreadable)
@@ -82,15 +82,15 @@ impl Salvage {
     }
 
     /// The ends of the aborted transactions, by producer and first offset.
-    fn aborted(&self, head: &Head) -> io::Result<BTreeMap<(i64, i64), i64>> {
+    fn aborted(&self, section: &CleanSection) -> io::Result<BTreeMap<(i64, i64), i64>> {
         let (mut open, mut aborted) = (BTreeMap::new(), BTreeMap::new());
-        self.for_each_batch(head, |header, batch| {
+        self.for_each_batch(section, |header, batch| {
             let BatchHeader { producer_id, base_offset, .. } = *header;
             if let Some(marker) = Marker::decode(batch) {
                 let first = open.remove(&producer_id).filter(|_| !marker.is_commit);
                 aborted.extend(first.map(|first| ((producer_id, first), base_offset)));
-            } else if header.needs_marker() && base_offset >= head.end {
-                // A head has no aborted records.
+            } else if header.needs_marker() && base_offset >= section.end {
+                // A clean section has no aborted records.
                 open.entry(producer_id).or_insert(base_offset);
             }
             Ok(())
@@ -101,10 +101,10 @@ impl Salvage {
     /// Returns the number of damaged entries, which it skips.
     fn for_each_batch(
         &self,
-        head: &Head,
+        section: &CleanSection,
         mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
     ) -> io::Result<usize> {
-        let segments = head.segments.iter().map(|segment| segment.id.group());
+        let segments = section.segments.iter().map(|segment| segment.id.group());
         segments.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
     }
 

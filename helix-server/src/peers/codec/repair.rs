@@ -1,4 +1,5 @@
-//! The encoding of requests for damaged entries and for the records of a head, and of the responses. Pure.
+//! The encoding of requests for damaged entries and for the records of a clean section, and of the responses.
+//! Pure.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use helix_raft::{Entry, GroupId, Index};
@@ -29,7 +30,7 @@ pub enum RepairMessage {
         /// Consecutive entries with their base offsets, which not every entry contains.
         entries: Vec<(Offset, Entry<Command>)>,
     },
-    /// Requests the next records for a head.
+    /// Requests the next records for a clean section.
     AskRecords {
         /// Identifies the request; chosen by the sender.
         id: u64,
@@ -157,14 +158,14 @@ pub fn decode(meta: &[u8], payloads: Bytes) -> Result<RepairMessage, DecodeError
         },
         RECORDS_RESPONSE => {
             let (id, has_part) = (reader.u64()?, reader.boolean("flag")?);
-            RepairMessage::Records { id, part: has_part.then(|| head_part(&mut reader)).transpose()? }
+            RepairMessage::Records { id, part: has_part.then(|| section_part(&mut reader)).transpose()? }
         }
         number => return Err(DecodeError::UnknownMessage(number)),
     };
     if reader.meta.is_empty() && reader.payloads.is_empty() { Ok(message) } else { Err(DecodeError::Long) }
 }
 
-fn head_part(reader: &mut Reader<'_>) -> Result<HeadPart, DecodeError> {
+fn section_part(reader: &mut Reader<'_>) -> Result<HeadPart, DecodeError> {
     let (gone, through, stamp) = (reader.u64()? as i64, reader.u64()? as i64, reader.u64()?);
     let batches = std::mem::take(&mut reader.payloads);
     if reader.u32()? != crc32fast::hash(&batches) {

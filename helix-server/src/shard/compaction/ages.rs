@@ -89,7 +89,7 @@ impl Ages {
             return Ok(i64::MAX);
         }
         // A timestamp in the future postpones no deadline.
-        let from = self.first_in_time(view)?.max(view.head().end).max(view.log_start());
+        let from = self.first_in_time(view)?.max(view.clean_section().end).max(view.log_start());
         let stamped = self.stamped_within(view, from, min_lag_ms)?;
         if planted("age-by-timestamp") {
             return Ok(stamped);

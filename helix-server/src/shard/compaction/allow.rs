@@ -7,7 +7,7 @@ use crate::levels::Level;
 use crate::partition::Fate;
 use crate::partition::compactable::Compactable;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::{HeadMessage, ShardMessage};
+use crate::shard::mailbox::{SectionMessage, ShardMessage};
 
 impl Shard {
     /// Looks at all compacted partitions that this node leads.
@@ -28,7 +28,7 @@ impl Shard {
         let min_lag_ms = config.compaction.min_lag_ms;
         let is_all_allowed = view.compactable().is_some_and(|it| it.end >= end)
             && view.compaction_status().checked_lag_ms == min_lag_ms;
-        if !config.is_compacted() || is_all_allowed || min_lag_ms == 0 || end <= view.head().end {
+        if !config.is_compacted() || is_all_allowed || min_lag_ms == 0 || end <= view.clean_section().end {
             return self.allow_up_to(group, end);
         }
         let (ages, shards) =
@@ -36,7 +36,10 @@ impl Shard {
         self.context.env.spawn_blocking(move || match ages.first_protected(&view) {
             Ok(young) => {
                 view.compaction_status().checked_lag_ms = if young >= end { min_lag_ms } else { 0 };
-                shards.send(group, ShardMessage::Head(group, HeadMessage::Allow { end: young.min(end) }));
+                shards.send(
+                    group,
+                    ShardMessage::CleanSection(group, SectionMessage::Allow { end: young.min(end) }),
+                );
             }
             Err(error) => {
                 warn!(%group, %error, "cannot find the records that are old enough to be compacted");

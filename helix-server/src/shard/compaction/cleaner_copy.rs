@@ -1,8 +1,8 @@
-//! The second half of a pass: copies the survivors into new cleaned segments, first those of the head, then
-//! those of the log.
+//! The second half of a pass: copies the survivors into new cleaned segments, first those of the clean
+//! section, then those of the log.
 //!
-//! It goes by rising offsets, and each step of the way is a valid head: the older values of a key go no later
-//! than its tombstone. A cleaned segment in which nothing is dead stays as it is, unread.
+//! It goes by rising offsets, and each step of the way is a valid clean section: the older values of a key go
+//! no later than its tombstone. A cleaned segment in which nothing is dead stays as it is, unread.
 
 use std::ops::Range;
 
@@ -16,8 +16,8 @@ use super::segment_writer::SegmentWriter;
 use super::select::{Count, Survivors};
 use crate::partition::batch::thin::filter_batch;
 use crate::partition::batch::{Allowance, BatchHeader, Compression, Effort, newest_record};
+use crate::partition::clean_section::{CleanedSegment, LOOK_AGAIN};
 use crate::partition::compaction_status::KeptBatch;
-use crate::partition::head::{CleanedSegment, LOOK_AGAIN};
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
@@ -118,10 +118,10 @@ impl CleanerCopy {
     /// Whether a small cleaned segment is rewritten together with a neighbour, so that the number of segments
     /// stays low.
     fn is_joined(&self, number: usize) -> bool {
-        let (head, half_bytes) = (&self.plan.head, self.segment_bytes / 2);
+        let (section, half_bytes) = (&self.plan.section, self.segment_bytes / 2);
         let is_small = |segment: &CleanedSegment| segment.bytes < half_bytes;
-        let has_next = head.segments.get(number + 1).map_or(self.plan.end > head.end, is_small);
-        is_small(&head.segments[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
+        let has_next = section.segments.get(number + 1).map_or(self.plan.end > section.end, is_small);
+        is_small(&section.segments[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
     }
 
     fn cut(&mut self, is_last: bool) -> Result<Option<CopiedRange>, CompactionError> {
@@ -144,10 +144,10 @@ impl CleanerCopy {
     /// Copies the survivors of some pages or entries, from this one on. Returns the offset after them, unless
     /// they take more than one step.
     fn copy_from(&mut self, offset: i64) -> Result<Option<i64>, CompactionError> {
-        let PassPlan { view, head, end, .. } = &self.plan;
+        let PassPlan { view, section, end, .. } = &self.plan;
         let wanted = Wanted { group: view.group, offset, end: *end, max_bytes: self.step_bytes };
         let (entries, next) =
-            records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
+            records::scan(&self.wal, view, section, wanted)?.ok_or(CompactionError::Overtaken)?;
         let allowance = Allowance::new(Effort::Full);
         for entry in &entries {
             for batch in slices::batches(&entry.payload) {
@@ -184,7 +184,7 @@ impl CleanerCopy {
         // The first releases stored the largest timestamp that the producer claimed for compressed records.
         let is_doubtful = is_whole
             && !is_unreadable
-            && header.base_offset >= self.plan.head.end
+            && header.base_offset >= self.plan.section.end
             && header.compression()? != Compression::None;
         let newest_ms = match is_doubtful {
             true => newest_record(&batch, allowance)?.map_or(-1, |newest| newest.timestamp_ms),
@@ -213,8 +213,8 @@ impl Steps for CleanerCopy {
     fn step(&mut self) -> Result<Option<CopiedRange>, CompactionError> {
         // Retention continues meanwhile.
         self.skip_below(self.plan.view.log_start())?;
-        let number = self.plan.head.segment_at(self.range.end);
-        if let Some(segment) = self.plan.head.segments.get(number).copied() {
+        let number = self.plan.section.segment_at(self.range.end);
+        if let Some(segment) = self.plan.section.segments.get(number).copied() {
             return self.step_in_segment(number, segment);
         }
         let Some(offset) = self.next_survivor(self.plan.end) else {

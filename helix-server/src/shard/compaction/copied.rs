@@ -1,4 +1,4 @@
-//! What a snapshot transfer is to copy, what it keeps of its own head, and what it has so far.
+//! What a snapshot transfer is to copy, what it keeps of its own clean section, and what it has so far.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use super::error::CompactionError;
 use super::parts::CompactionParts;
 use super::segment_writer::SegmentWriter;
 use crate::partition::batch::BatchHeader;
+use crate::partition::clean_section::{CleanSection, Progress, SectionChange};
 use crate::partition::epochs::EpochCache;
-use crate::partition::head::{Head, HeadChange, Progress};
-use crate::partition::reader::head::{is_complete, is_sound};
+use crate::partition::reader::clean_section::{is_complete, is_sound};
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::HeadPart;
 
-/// The offsets that a head is to cover, and the leader epochs of its records.
+/// The offsets that a clean section is to cover, and the leader epochs of its records.
 #[derive(Debug, Clone)]
 pub(crate) struct Goal {
     pub(crate) start: i64,
@@ -41,11 +41,12 @@ impl Goal {
     }
 }
 
-/// The offset up to which a replica keeps its own head; 0 for none of it. `is_checked` reads all pages.
+/// The offset up to which a replica keeps its own clean section; 0 for none of it. `is_checked` reads all
+/// pages.
 pub(super) fn kept_end(
     wal: &helix_wal::Wal,
     view: &PartitionView,
-    head: &Head,
+    section: &CleanSection,
     goal: &Goal,
     is_checked: bool,
 ) -> Result<i64, CompactionError> {
@@ -53,20 +54,21 @@ pub(super) fn kept_end(
     let last = view.high_watermark() - 1;
     let is_same_history =
         goal.epochs.epoch_at(last).is_some_and(|epoch| view.epochs().epoch_at(last) == Some(epoch));
-    if !is_same_history || head.end > goal.end || head.end <= goal.start {
+    if !is_same_history || section.end > goal.end || section.end <= goal.start {
         return Ok(0);
     }
     let mut end = 0;
-    for segment in head.segments_from(goal.start) {
+    for segment in section.segments_from(goal.start) {
         if !(if is_checked { is_sound(wal, segment, goal.start)? } else { is_complete(wal, segment) }) {
             return Ok(end);
         }
         end = segment.end;
     }
-    Ok(head.end)
+    Ok(section.end)
 }
 
-/// What a snapshot transfer has so far: its own head below `from`, and copies from there up to `next`.
+/// What a snapshot transfer has so far: its own clean section below `from`, and copies from there up to
+/// `next`.
 pub(super) struct Copied {
     pub(super) from: i64,
     pub(super) next: i64,
@@ -82,7 +84,7 @@ impl Copied {
     pub(super) fn after(
         parts: &CompactionParts,
         view: &PartitionView,
-        own: &Head,
+        own: &CleanSection,
         from: i64,
         goal: &Goal,
     ) -> Self {
@@ -116,17 +118,17 @@ impl Copied {
         Ok(parts.step(self, move |it| it.add(part, end, segment_bytes, now_ms)).await?.0)
     }
 
-    /// Makes the copies durable, for the head of this version.
+    /// Makes the copies durable, for the clean section of this version.
     pub(super) async fn finish(
         self,
         parts: &CompactionParts,
         version: u64,
         to: i64,
-    ) -> Result<HeadChange, CompactionError> {
+    ) -> Result<SectionChange, CompactionError> {
         let (Self { from, mut progress, .. }, segments) =
             parts.step(self, |it| it.writer.take_segments()).await?;
         progress.stamp = parts.env.random_u64();
-        Ok(HeadChange { version, from, to, segments, progress })
+        Ok(SectionChange { version, from, to, segments, progress })
     }
 
     fn add(

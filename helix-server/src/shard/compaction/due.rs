@@ -6,8 +6,8 @@ use helix_wal::ReadError;
 
 use super::parts::CompactionParts;
 use crate::config::compaction::TopicCompaction;
+use crate::partition::clean_section::CleanSection;
 use crate::partition::compaction_status::CompactionStatus;
-use crate::partition::head::Head;
 use crate::partition::reader::dirt::Dirt;
 use crate::partition::reader::limits;
 use crate::partition::view::PartitionView;
@@ -19,7 +19,7 @@ pub(super) struct Circumstances {
     pub(super) least_log_bytes: u64,
     /// Producers are refused soon, so any dirty record makes a pass due.
     pub(super) is_disk_short: bool,
-    /// Another replica is copying this head, and would have to start again if tombstones went.
+    /// Another replica is copying this clean section, and would have to start again if tombstones went.
     pub(super) is_source: bool,
     /// The lowest offset that an active consumer has yet to read.
     pub(super) first_unread: Option<i64>,
@@ -29,7 +29,7 @@ pub(super) struct Circumstances {
 #[derive(Debug, Clone)]
 pub(super) struct PassPlan {
     pub(super) view: Arc<PartitionView>,
-    pub(super) head: Arc<Head>,
+    pub(super) section: Arc<CleanSection>,
     /// The pass covers the offsets from here, the log start, ...
     pub(super) start: i64,
     /// ... up to here, where the log will begin.
@@ -61,25 +61,26 @@ pub(super) fn plan(
     view: &Arc<PartitionView>,
     now: Circumstances,
 ) -> Result<Option<PassPlan>, ReadError> {
-    let (head, config, start) = (view.head(), view.config(), view.log_start());
-    let Some(allowed) = view.compactable().filter(|_| config.is_compacted() && view.may_show(&head)) else {
+    let (section, config, start) = (view.clean_section(), view.config(), view.log_start());
+    let Some(allowed) = view.compactable().filter(|_| config.is_compacted() && view.may_show(&section))
+    else {
         return Ok(None);
     };
-    let Some(dirt) = Dirt::of(parts.wal(view), view, &head) else { return Ok(None) };
+    let Some(dirt) = Dirt::of(parts.wal(view), view, &section) else { return Ok(None) };
     let (rules, first_dirty) = (config.compaction, dirt.start);
     let retention_ms = allowed.delete_retention_ms.max(rules.delete_retention_ms);
-    let expired_end = if now.is_source { 0 } else { head.progress.expired_end(now.now_ms, retention_ms) };
+    let expired_end = if now.is_source { 0 } else { section.progress.expired_end(now.now_ms, retention_ms) };
     let kept = view.compaction_status().kept_from(start);
     let (expired_end, first_tombstone) = match kept {
         Some((batch, first_tombstone)) => (expired_end.min(batch.offsets.start), first_tombstone),
-        None => (expired_end, head.progress.first_tombstone),
+        None => (expired_end, section.progress.first_tombstone),
     };
-    // The last record of a head always stays.
-    let has_expired = first_tombstone.is_some_and(|first| first < expired_end.min(head.end - 1));
-    let is_unfinished = head.end > start && head.progress.clean_end() < head.end;
+    // The last record of a clean section always stays.
+    let has_expired = first_tombstone.is_some_and(|first| first < expired_end.min(section.end - 1));
+    let is_unfinished = section.end > start && section.progress.clean_end() < section.end;
     let is_overdue = allowed.end > first_dirty && parts.ages[view.dir()].is_overdue(view, first_dirty)?;
     let CompactionStatus { purged_start, last_pass_ms, .. } = *view.compaction_status();
-    let purges = rules.max_lag_ms < i64::MAX && (purged_start + 1..head.end).contains(&start);
+    let purges = rules.max_lag_ms < i64::MAX && (purged_start + 1..section.end).contains(&start);
     let must_purge = purges && last_pass_ms.is_none_or(|at_ms| now.now_ms - at_ms >= rules.max_lag_ms);
     let is_urgent = now.is_disk_short || is_overdue;
     let is_due = |end| {
@@ -94,18 +95,19 @@ pub(super) fn plan(
     let protected = parts.ages[view.dir()].first_protected(view)?;
     let mut end = allowed.end.min(protected);
     if !is_urgent && end > first_dirty {
-        end = end.min(kept_for_followers(parts, view, first_dirty, head.bytes().min(now.least_log_bytes))?);
+        end =
+            end.min(kept_for_followers(parts, view, first_dirty, section.bytes().min(now.least_log_bytes))?);
     }
     if let Some(unread) = now.first_unread.filter(|unread| *unread < end && !now.is_disk_short) {
         end = end.min(kept_for_consumers(parts, view, unread, is_overdue)?);
     }
-    // A snapshot transfer may have brought young records into the head.
-    let is_head_young = is_unfinished && allowed.end < head.end;
-    let end = end.max(head.end);
+    // A snapshot transfer may have brought young records into the clean section.
+    let is_section_young = is_unfinished && allowed.end < section.end;
+    let end = end.max(section.end);
     let view = Arc::clone(view);
     let plan = PassPlan {
         view,
-        head: Arc::clone(&head),
+        section: Arc::clone(&section),
         start,
         end,
         expired_end,
@@ -114,11 +116,11 @@ pub(super) fn plan(
         purges,
         is_overdue: is_overdue && end > first_dirty,
     };
-    Ok((end > start && is_due(end) && !is_head_young).then_some(plan))
+    Ok((end > start && is_due(end) && !is_section_young).then_some(plan))
 }
 
 /// Where the newest entries begin, from which followers catch up. A snapshot transfer would cost them the
-/// whole head.
+/// whole clean section.
 fn kept_for_followers(
     parts: &CompactionParts,
     view: &PartitionView,

@@ -1,9 +1,10 @@
-//! Compaction: each replica turns the old part of its log into a head with the newest record of each key.
+//! Compaction: each replica turns the old part of its log into a clean section with the newest record of each
+//! key.
 //!
 //! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and
-//! runs a `pass` over it. A replica that lacks a head, or has a damaged one, gets a `snapshot_transfer` from
-//! a `source`. Both write cleaned segments (`segment_writer`) and hand them to the shard, which alone changes
-//! heads (`shard/head.rs`).
+//! runs a `pass` over it. A replica that lacks a clean section, or has a damaged one, gets a
+//! `snapshot_transfer` from a `source`. Both write cleaned segments (`segment_writer`) and hand them to the
+//! shard, which alone changes sections (`shard/clean_section.rs`).
 
 pub(crate) mod ages;
 mod allow;

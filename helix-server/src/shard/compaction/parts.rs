@@ -16,7 +16,7 @@ use crate::partition::table::PartitionTable;
 use crate::partition::view::PartitionView;
 use crate::shard::Shards;
 use crate::shard::entries::delete_cleaned_segments;
-use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::mailbox::{NewSection, SectionCause};
 
 /// A step ends with the batch that takes it beyond this many unpacked bytes.
 pub(super) const STEP_UNPACKED_BYTES: u64 = 64 << 20;
@@ -82,21 +82,26 @@ impl CompactionParts {
         }
     }
 
-    /// Has the shard change a head. If it refuses, the new cleaned segments are deleted.
-    pub(super) async fn hand_over(&self, new: NewHead) -> Result<(), CompactionError> {
+    /// Has the shard change a clean section. If it refuses, the new cleaned segments are deleted.
+    pub(super) async fn hand_over(&self, new: NewSection) -> Result<(), CompactionError> {
         let (wal, group, to) = (self.wal(&new.view).clone(), new.view.group, new.change.to);
-        let first_kept = if !matches!(new.cause, HeadCause::Install(_)) && to > new.view.head().end {
-            let found = self.step((), move |()| Ok(limits::first_kept(&wal, group, to)?)).await;
-            let delete = |_: &_| {
-                delete_cleaned_segments(
-                    self.wal(&new.view),
-                    new.change.segments.iter().map(|segment| segment.id),
-                )
+        let first_kept =
+            if !matches!(new.cause, SectionCause::Install(_)) && to > new.view.clean_section().end {
+                let found = self.step((), move |()| Ok(limits::first_kept(&wal, group, to)?)).await;
+                let delete = |_: &_| {
+                    delete_cleaned_segments(
+                        self.wal(&new.view),
+                        new.change.segments.iter().map(|segment| segment.id),
+                    )
+                };
+                found.inspect_err(delete)?.1
+            } else {
+                None
             };
-            found.inspect_err(delete)?.1
+        if self.shards.change_clean_section(new, first_kept).await {
+            Ok(())
         } else {
-            None
-        };
-        if self.shards.change_head(new, first_kept).await { Ok(()) } else { Err(CompactionError::Overtaken) }
+            Err(CompactionError::Overtaken)
+        }
     }
 }

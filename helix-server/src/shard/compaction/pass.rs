@@ -10,9 +10,9 @@ use super::due::PassPlan;
 use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
 use super::select::{Selection, Survivors};
-use crate::partition::head::{HeadChange, LOOK_AGAIN};
+use crate::partition::clean_section::{LOOK_AGAIN, SectionChange};
 use crate::shard::entries::delete_cleaned_segments;
-use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::mailbox::{NewSection, SectionCause};
 
 /// After a step, the pass leaves cores and disk to clients for as long as the step took, but no longer than this.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
@@ -25,14 +25,14 @@ pub(super) async fn run(
     is_urgent: bool,
 ) -> Result<(), CompactionError> {
     let survivors = select(parts, &plan, is_urgent).await?;
-    let mut progress = plan.head.progress.clone();
+    let mut progress = plan.section.progress.clone();
     progress.through = progress.through.max(plan.end);
     progress.gone = progress.gone.max(survivors.gone);
     let (first_tombstone, loses_tombstones) = (survivors.first_tombstone, survivors.gone > 0);
     let (bytes_before, keyless_records) =
-        (plan.head.bytes() + survivors.log_bytes, survivors.keyless_records);
+        (plan.section.bytes() + survivors.log_bytes, survivors.keyless_records);
     let mut copy = CleanerCopy::new(parts, plan.clone(), survivors);
-    for version in plan.head.version.. {
+    for version in plan.section.version.. {
         let (next, CopiedRange { range, segments, is_last }) = until_result(parts, copy, is_urgent).await?;
         copy = next;
         if plan.is_withdrawn() {
@@ -46,9 +46,9 @@ pub(super) async fn run(
             progress.first_tombstone = if copy.kept().is_some() { LOOK_AGAIN } else { first_tombstone };
         }
         let change =
-            HeadChange { version, from: range.start, to: range.end, segments, progress: progress.clone() };
-        let cause = if is_last { HeadCause::EndOfPass } else { HeadCause::Pass };
-        parts.hand_over(NewHead { view: Arc::clone(&plan.view), change, cause }).await?;
+            SectionChange { version, from: range.start, to: range.end, segments, progress: progress.clone() };
+        let cause = if is_last { SectionCause::EndOfPass } else { SectionCause::Pass };
+        parts.hand_over(NewSection { view: Arc::clone(&plan.view), change, cause }).await?;
         if is_last {
             break;
         }
@@ -60,7 +60,7 @@ pub(super) async fn run(
         status.purged_start = plan.start;
     }
     status.last_pass_ms = Some(parts.env.unix_ms());
-    status.freed_bytes += bytes_before.saturating_sub(plan.view.head().bytes());
+    status.freed_bytes += bytes_before.saturating_sub(plan.view.clean_section().bytes());
     status.keyless_records += keyless_records;
     Ok(())
 }

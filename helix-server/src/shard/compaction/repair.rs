@@ -18,12 +18,12 @@ use crate::entry::ToWal;
 use crate::ids::NodeId;
 use crate::ops::compaction_report::{RepairRequest, Repaired};
 use crate::partition::batch::BatchHeader;
-use crate::partition::head::Head;
-use crate::partition::reader::head::is_complete;
+use crate::partition::clean_section::CleanSection;
+use crate::partition::reader::clean_section::is_complete;
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::{HeadPart, WantedRecords};
-use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::mailbox::{NewSection, SectionCause};
 
 /// The module's former path. Its messages keep this target, because operators' log filters may name it.
 const LOG_TARGET: &str = "helix_server::shard::compaction::mend";
@@ -34,7 +34,7 @@ const SECOND_CHANCE: Duration = Duration::from_secs(2);
 struct Repair<'a> {
     transfers: &'a SnapshotTransfers,
     view: Arc<PartitionView>,
-    head: Arc<Head>,
+    section: Arc<CleanSection>,
     /// The nodes of the other replicas, each with whether its replica is in service.
     others: &'a [(NodeId, bool)],
     damaged: Vec<(Range<i64>, Option<i32>)>,
@@ -48,15 +48,16 @@ impl SnapshotTransfers {
         others: &[(NodeId, bool)],
         request: RepairRequest,
     ) -> Result<Repaired, CompactionError> {
-        let (head, end, mut next) = (view.head(), view.stable_end(), request.from.max(view.log_start()));
-        let number = head.segment_at(next);
-        let segment_end = head.segments.get(number).map(|segment| segment.end);
+        let (section, end, mut next) =
+            (view.clean_section(), view.stable_end(), request.from.max(view.log_start()));
+        let number = section.segment_at(next);
+        let segment_end = section.segments.get(number).map(|segment| segment.end);
         let start = if segment_end.is_some() {
-            head.segments[..number].last().map_or(0, |it| it.end)
+            section.segments[..number].last().map_or(0, |it| it.end)
         } else {
-            head.end
+            section.end
         };
-        let mut repair = Repair { transfers: self, view, head, others, damaged: Vec::new() };
+        let mut repair = Repair { transfers: self, view, section, others, damaged: Vec::new() };
         let mut read_bytes = 0;
         next = next.max(start);
         while next < segment_end.unwrap_or(end)
@@ -76,17 +77,24 @@ impl SnapshotTransfers {
 impl Repair<'_> {
     async fn rewrite(&mut self, offsets: Range<i64>) -> Result<(), CompactionError> {
         let (parts, group) = (self.transfers.parts(), self.view.group);
-        let mut copied =
-            Copied::after(parts, &self.view, &self.head, offsets.start, &Goal::own(&self.view, offsets.end));
+        let mut copied = Copied::after(
+            parts,
+            &self.view,
+            &self.section,
+            offsets.start,
+            &Goal::own(&self.view, offsets.end),
+        );
         (copied.progress.gone, copied.progress.through) =
-            (self.head.progress.gone, self.head.progress.through);
+            (self.section.progress.gone, self.section.progress.through);
         self.damaged.clear();
         while copied.next < offsets.end {
             let (part, next) = self.read(copied.next..offsets.end).await?;
             copied = copied.with(parts, part, next).await?;
         }
-        let change = copied.finish(parts, self.head.version, offsets.end).await?;
-        parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
+        let change = copied.finish(parts, self.section.version, offsets.end).await?;
+        parts
+            .hand_over(NewSection { view: Arc::clone(&self.view), change, cause: SectionCause::Repair })
+            .await?;
         let wal = parts.wal(&self.view).clone();
         parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
         self.transfers.retry(group);
@@ -99,11 +107,11 @@ impl Repair<'_> {
     /// The first records at these offsets, and where to continue.
     async fn read(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
         let (parts, wanted) = (self.transfers.parts(), self.wanted(&offsets)?);
-        let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
+        let (view, section) = (Arc::clone(&self.view), Arc::clone(&self.section));
 
         let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
             Err(ReadError::Damaged { .. }) => {
-                Ok(Err(damage_end(parts.wal(&view), &view, &head, wanted.from)?))
+                Ok(Err(damage_end(parts.wal(&view), &view, &section, wanted.from)?))
             }
             read => Ok(Ok(read?.ok_or(CompactionError::Overtaken)?)),
         });
@@ -193,12 +201,17 @@ fn with_end(part: HeadPart, end: i64) -> Result<(HeadPart, i64), CompactionError
 }
 
 /// Where the page or entry after the damaged one at `offset` begins.
-fn damage_end(wal: &Wal, view: &PartitionView, head: &Head, offset: i64) -> Result<i64, ReadError> {
+fn damage_end(
+    wal: &Wal,
+    view: &PartitionView,
+    section: &CleanSection,
+    offset: i64,
+) -> Result<i64, ReadError> {
     let next_in = |group| match wal.index_at_offset(group, Offset(offset as u64))? {
         Some(index) => Ok(wal.base_offset_at(group, index.next())?.map(|base| base.0 as i64)),
         None => Ok(None),
     };
-    let Some(segment) = head.segments_from(offset).first() else {
+    let Some(segment) = section.segments_from(offset).first() else {
         let end = view.high_watermark();
         return Ok(next_in(view.group.to_wal())?.unwrap_or(end));
     };

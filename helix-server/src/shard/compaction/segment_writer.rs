@@ -11,7 +11,7 @@ use crate::entry::EntryTag;
 use crate::env::Env;
 use crate::partition::batch::thin::outside_transaction;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
-use crate::partition::head::{CleanedSegment, CleanedSegmentId};
+use crate::partition::clean_section::{CleanedSegment, CleanedSegmentId};
 use crate::partition::view::PartitionView;
 use crate::shard::entries::delete_cleaned_segments;
 

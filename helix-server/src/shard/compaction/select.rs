@@ -38,7 +38,7 @@ pub(super) struct Survivors {
     pub(super) offsets: Sorted<1>,
     /// The first of the batches that stay whole.
     pub(super) kept: Option<KeptBatch>,
-    /// For each segment of the head, and then for the log.
+    /// For each segment of the clean section, and then for the log.
     pub(super) counts: Vec<Count>,
     pub(super) first_tombstone: Option<i64>,
     /// The offset after the last tombstone that goes; 0 if none does.
@@ -76,8 +76,8 @@ impl Selection {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, shares: u64) -> Self {
         let capacity = (parts.config.get().memory().key_bytes / parts.max_passes() / RECORD_BYTES)
             .min((plan.end - plan.start) as usize);
-        let mut counts = vec![Count::default(); plan.head.segments.len() + 1];
-        counts[plan.head.segment_at(plan.start)].records = plan.purges.into();
+        let mut counts = vec![Count::default(); plan.section.segments.len() + 1];
+        counts[plan.section.segment_at(plan.start)].records = plan.purges.into();
         Self {
             wal: parts.wal(&plan.view).clone(),
             step_bytes: parts.sizes.step_bytes(),
@@ -99,13 +99,13 @@ impl Selection {
     }
 
     fn read_keys(&mut self) -> Result<(), CompactionError> {
-        let PassPlan { view, head, end, .. } = &self.plan;
+        let PassPlan { view, section, end, .. } = &self.plan;
         let wanted =
             Wanted { group: view.group, offset: self.position, end: *end, max_bytes: self.step_bytes };
         let (entries, next) =
-            records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
-        let segment = head.segment_at(self.position);
-        let is_log = segment == head.segments.len();
+            records::scan(&self.wal, view, section, wanted)?.ok_or(CompactionError::Overtaken)?;
+        let segment = section.segment_at(self.position);
+        let is_log = segment == section.segments.len();
         let allowance = Allowance::new(Effort::Full);
         for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
             let header = BatchHeader::parse(&batch)?;
@@ -214,7 +214,7 @@ impl Selection {
         if is_tombstone {
             self.first_tombstone = Some(self.first_tombstone.map_or(offset, |first| first.min(offset)));
         }
-        self.counts[self.plan.head.segment_at(offset)].survivors += 1;
+        self.counts[self.plan.section.segment_at(offset)].survivors += 1;
         Ok(self.survivors.push([offset as u64 * 2])?)
     }
 }

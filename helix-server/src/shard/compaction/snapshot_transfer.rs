@@ -1,9 +1,9 @@
-//! Snapshot transfer: copies the records of a head from other replicas, by offset. One task for each node
-//! does that for followers that are behind the start of the leader's log, and for replicas with damage that
-//! no repair of entries can undo.
+//! Snapshot transfer: copies the records of a clean section from other replicas, by offset. One task for each
+//! node does that for followers that are behind the start of the leader's log, and for replicas with damage
+//! that no repair of entries can undo.
 //!
-//! A replica keeps the sound beginning of its own head, and serves and votes with what it has until the end,
-//! unless its disk is too small for both heads.
+//! A replica keeps the sound beginning of its own clean section, and serves and votes with what it has until
+//! the end, unless its disk is too small for both sections.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use helix_raft::{GroupId, Message, planted};
-use helix_wal::SpaceClass;
+use helix_wal::{ReadError, SpaceClass};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -30,13 +30,13 @@ use crate::cluster::leaders::LeaderTable;
 use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::ordered::OrderBy;
+use crate::partition::clean_section::{CleanSection, CleanedSegment, SectionChange};
 use crate::partition::compaction_status::Activity;
-use crate::partition::head::{CleanedSegment, Head, HeadChange};
-use crate::partition::reader::head::HEAD_INDEX;
+use crate::partition::reader::clean_section::CLEAN_SECTION_INDEX;
 use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::{HeadPart, RepairMessage, WantedRecords};
-use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::mailbox::{NewSection, SectionCause};
 use crate::shard::throttle::Throttle;
 
 /// The module's former path. Its messages keep this target, because operators' log filters may name it.
@@ -48,7 +48,7 @@ const SOURCE_TIME: Duration = Duration::from_secs(10);
 /// Each node is asked this often for a part, with this pause: a follower learns of commits a moment later.
 const ROUNDS: u32 = 2;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// The pause after a failed repair doubles within these limits, because each attempt reads the head.
+/// The pause after a failed repair doubles within these limits, because each attempt reads the clean section.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 /// A snapshot transfer gives up after starting again this often, so that the others get their turn.
 const MAX_RESTARTS: u32 = 3;
@@ -62,11 +62,12 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3);
 /// Why a replica needs a snapshot transfer.
 #[derive(Debug, Clone)]
 pub(crate) enum Need {
-    /// A page of its head is damaged.
-    Head,
+    /// A page of its clean section is damaged.
+    CleanSection,
     /// An entry of its log is damaged, and the other replicas have compacted theirs.
     Log,
-    /// The leader has sent a snapshot with a head. The Raft core gets the message once the head is here.
+    /// The leader has sent a snapshot with a clean section. The Raft core gets the message once the section
+    /// is here.
     Install(Box<Message<Command>>, Goal),
 }
 
@@ -78,7 +79,7 @@ impl Need {
     /// A need replaces those of a lower rank.
     const fn rank(&self) -> u8 {
         match self {
-            Self::Head => 0,
+            Self::CleanSection => 0,
             Self::Log => 1,
             Self::Install(..) => 2,
         }
@@ -150,7 +151,7 @@ impl SnapshotTransfers {
         self.show(group, true);
     }
 
-    /// The damage of a head may be gone, so its repair makes no pause.
+    /// The damage of a clean section may be gone, so its repair makes no pause.
     pub(crate) fn retry(&self, group: GroupId) {
         if let Some(wanted) = self.0.wanted.lock().get_mut(&group) {
             wanted.due = Instant::now();
@@ -171,7 +172,7 @@ impl SnapshotTransfers {
             .parts
             .partitions
             .get(group)
-            .is_some_and(|view| view.head().segments.iter().any(|segment| segment.bytes == 0))
+            .is_some_and(|view| view.clean_section().segments.iter().any(|segment| segment.bytes == 0))
     }
 
     fn show(&self, group: GroupId, is_transferring: bool) {
@@ -188,7 +189,7 @@ impl SnapshotTransfers {
         self.0.wanted.lock().contains_key(&group)
     }
 
-    /// Whether another replica is copying the head of this one.
+    /// Whether another replica is copying the clean section of this one.
     pub(super) fn is_source(&self, group: GroupId) -> bool {
         let mut requested = self.0.requested.lock();
         requested.retain(|_, at| at.elapsed() < SOURCE_TIME);
@@ -206,8 +207,8 @@ impl SnapshotTransfers {
         self.0.parts.env.spawn_blocking(move || {
             let (_permit, group) = (permit, wanted.group);
             let part = source::read_part(&transfers.0.parts, wanted).unwrap_or_else(|error| {
-                if matches!(error, helix_wal::ReadError::Damaged { index, .. } if index.0 == HEAD_INDEX.0) {
-                    transfers.want(group, Need::Head);
+                if matches!(error, ReadError::Damaged { index, .. } if index.0 == CLEAN_SECTION_INDEX.0) {
+                    transfers.want(group, Need::CleanSection);
                 }
                 debug!(
                     target: LOG_TARGET,
@@ -280,7 +281,7 @@ impl SnapshotTransfers {
     }
 
     async fn attempt(&self, group: GroupId, need: Need) -> GroupId {
-        let (rank, is_retried) = (need.rank(), matches!(need, Need::Head));
+        let (rank, is_retried) = (need.rank(), matches!(need, Need::CleanSection));
         let outcome = self.transfer(group, need).await;
         if let Err(error) = &outcome {
             warn!(
@@ -302,7 +303,7 @@ impl SnapshotTransfers {
             Some(known) if known.need.rank() > rank => {}
             // It may have given up cleaned segments.
             Some(known) if outcome.is_err() && !is_retried && self.lacks_segments(group) => {
-                (known.need, known.source) = (Need::Head, None);
+                (known.need, known.source) = (Need::CleanSection, None);
             }
             // Leaders and the repair of entries ask again by themselves.
             Some(known) if outcome.is_err() && is_retried => {
@@ -319,25 +320,27 @@ impl SnapshotTransfers {
     async fn transfer(&self, group: GroupId, need: Need) -> Result<(), CompactionError> {
         let parts = &self.0.parts;
         let Some(view) = parts.partitions.get(group) else { return Ok(()) };
-        let head = view.head();
+        let section = view.clean_section();
         let own_goal = |end| Goal::own(&view, end);
         let (mut goal, mut cause, is_checked) = match need {
-            Need::Head => (own_goal(head.end), HeadCause::Repair, true),
-            Need::Log => (own_goal(view.stable_end()), HeadCause::Repair, false),
-            Need::Install(message, goal) => (goal, HeadCause::Install(message), false),
+            Need::CleanSection => (own_goal(section.end), SectionCause::Repair, true),
+            Need::Log => (own_goal(view.stable_end()), SectionCause::Repair, false),
+            Need::Install(message, goal) => (goal, SectionCause::Install(message), false),
         };
-        let (wal, checked) = (parts.wal(&view).clone(), (Arc::clone(&view), Arc::clone(&head), goal.clone()));
+        let (wal, checked) =
+            (parts.wal(&view).clone(), (Arc::clone(&view), Arc::clone(&section), goal.clone()));
         let kept =
-            parts.step(checked, move |(view, head, goal)| kept_end(&wal, view, head, goal, is_checked));
+            parts.step(checked, move |(view, section, goal)| kept_end(&wal, view, section, goal, is_checked));
         let (_, from) = kept.await?;
-        if from.max(goal.start) >= goal.end && matches!(cause, HeadCause::Repair) {
+        if from.max(goal.start) >= goal.end && matches!(cause, SectionCause::Repair) {
             return Ok(());
         }
-        let mut copied = Copied::after(parts, &view, &head, from, &goal);
-        if matches!(cause, HeadCause::Repair) && planted("page-of-anybody") {
+        let mut copied = Copied::after(parts, &view, &section, from, &goal);
+        if matches!(cause, SectionCause::Repair) && planted("page-of-anybody") {
             copied.takes_any_part = true;
         }
-        let mut own = Own { view, version: head.version, may_go: matches!(cause, HeadCause::Install(_)) };
+        let mut own =
+            Own { view, version: section.version, may_go: matches!(cause, SectionCause::Install(_)) };
         copied = self.copy(&mut own, &goal, copied).await?;
         // After a long copy, the snapshot is outdated, or that of an earlier leader.
         let newest = self.0.wanted.lock().get(&group).map(|it| it.need.clone());
@@ -345,12 +348,12 @@ impl SnapshotTransfers {
             && own.may_go
             && newer.continues(&goal)
         {
-            (goal, cause) = (newer, HeadCause::Install(message));
+            (goal, cause) = (newer, SectionCause::Install(message));
             copied = self.copy(&mut own, &goal, copied).await?;
         }
         let change = copied.finish(parts, own.version, goal.end).await?;
         let (view, from) = (own.view, change.from);
-        parts.hand_over(NewHead { view, change, cause }).await?;
+        parts.hand_over(NewSection { view, change, cause }).await?;
         info!(
             target: LOG_TARGET,
             %group,
@@ -398,7 +401,7 @@ impl SnapshotTransfers {
                 copied = copied.with(parts, part, goal.end).await?;
             } else if restarts < MAX_RESTARTS {
                 restarts += 1;
-                copied = Copied::after(parts, &own.view, &Head::default(), 0, goal);
+                copied = Copied::after(parts, &own.view, &CleanSection::default(), 0, goal);
             } else {
                 return Err(CompactionError::Overtaken);
             }
@@ -439,9 +442,9 @@ impl SnapshotTransfers {
 /// The replica that receives the snapshot transfer.
 struct Own {
     view: Arc<PartitionView>,
-    /// Of its head.
+    /// The version of the replica's clean section.
     version: u64,
-    /// The leader's head is newer, so this one is not the last copy of anything.
+    /// The leader's clean section is newer, so this one is not the last copy of anything.
     may_go: bool,
 }
 
@@ -463,14 +466,16 @@ impl Own {
         {
             return Ok(());
         }
-        let head = self.view.head();
-        let replaced = &head.segments[head.segment_at(copied.from)..head.segment_at(copied.next)];
+        let section = self.view.clean_section();
+        let replaced = &section.segments[section.segment_at(copied.from)..section.segment_at(copied.next)];
         let Some(to) = replaced.iter().rfind(|segment| segment.bytes > 0).map(|segment| segment.end) else {
             return Ok(());
         };
-        let (version, from, progress) = (self.version, copied.from, head.progress.clone());
-        let change = HeadChange { version, from, to, segments: vec![CleanedSegment::lost(to)], progress };
-        parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
+        let (version, from, progress) = (self.version, copied.from, section.progress.clone());
+        let change = SectionChange { version, from, to, segments: vec![CleanedSegment::lost(to)], progress };
+        parts
+            .hand_over(NewSection { view: Arc::clone(&self.view), change, cause: SectionCause::Repair })
+            .await?;
         self.version += 1;
         parts.wait_for_space(&self.view).await;
         Ok(())

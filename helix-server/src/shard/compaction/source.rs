@@ -1,4 +1,4 @@
-//! Reads the records that another replica requests for its head. Blocks on the disk.
+//! Reads the records that another replica requests for its clean section. Blocks on the disk.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::partition::slices::{self, Slice};
 use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::{HeadPart, WantedRecords};
 
-/// The first of the wanted records, from the head or from the log. `None` unless this replica has all of them.
+/// The first of the wanted records, from the clean section or from the log. `None` unless this replica has
+/// all of them.
 pub(super) fn read_part(
     parts: &CompactionParts,
     wanted: WantedRecords,
@@ -29,7 +30,7 @@ pub(super) fn read_part(
     if !has_all() {
         return Ok(None);
     }
-    let stamp = view.head().progress.stamp;
+    let stamp = view.clean_section().progress.stamp;
     let wanted = Wanted { group, offset: from, end, max_bytes: parts.sizes.step_bytes() };
     let Stored::Records(slice) =
         records::read(parts.wal(&view), &helix_wal::ReadPlan::default(), &view, wanted, true)?
@@ -39,16 +40,16 @@ pub(super) fn read_part(
     let Some((slice, _)) = aborted::among(parts.wal(&view), &view, slice, from)? else { return Ok(None) };
     let has_records = slice.bytes > 0;
     let Some(batches) = without_aborted(parts.wal(&view), &view, slice, end) else { return Ok(None) };
-    let head = view.head();
-    let is_unchanged = head.progress.stamp == stamp
+    let section = view.clean_section();
+    let is_unchanged = section.progress.stamp == stamp
         && has_all()
         && parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
-    // Only a head may lack all of them. A log that does is being replaced.
-    let is_complete = has_records || end <= head.end;
+    // Only a clean section may lack all of them. A log that does is being replaced.
+    let is_complete = has_records || end <= section.end;
 
-    Ok((is_unchanged && is_complete && view.may_show(&head)).then(|| HeadPart {
-        gone: head.progress.gone,
-        through: head.progress.through.min(view.high_watermark()),
+    Ok((is_unchanged && is_complete && view.may_show(&section)).then(|| HeadPart {
+        gone: section.progress.gone,
+        through: section.progress.through.min(view.high_watermark()),
         stamp,
         batches,
     }))

@@ -71,7 +71,7 @@ impl Worker {
     }
 
     async fn check(&mut self) {
-        // A change of the head or of the log start may have removed the reason.
+        // A change of the clean section or of the log start may have removed the reason.
         self.failures.retain(|group, (.., state)| {
             self.parts.partitions.get(*group).is_some_and(|view| state_of(&view) == *state)
         });
@@ -213,7 +213,7 @@ async fn compact(parts: CompactionParts, plan: PassPlan, is_urgent: bool) -> End
 }
 
 fn state_of(view: &PartitionView) -> (u64, i64) {
-    (view.head().version, view.log_start())
+    (view.clean_section().version, view.log_start())
 }
 
 fn is_disk_short(parts: &CompactionParts, view: &PartitionView) -> bool {

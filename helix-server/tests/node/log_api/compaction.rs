@@ -112,7 +112,7 @@ async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time(
 }
 
 #[tokio::test]
-async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest() {
+async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_the_rest() {
     let directory = tempfile::tempdir().unwrap();
     let both = "log.cleanup.policy=compact,delete";
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
@@ -126,7 +126,7 @@ async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest(
     assert_eq!(table(&mut connection).await, "2c 3d 4e 6b 7f");
     node.end().await;
 
-    // The head stays when the topic is no longer compacted.
+    // The clean section stays when the topic is no longer compacted.
     for settings in [&[both, "log.retention.check.interval.ms=100"][..], &[]] {
         let (node, mut connection) = start(Level::COMPACTION, directory.path(), settings).await;
         until_table(&mut connection, "6b 7f").await;
@@ -294,17 +294,17 @@ async fn a_reader_gets_past_an_aborted_batch_that_was_before_an_open_transaction
 }
 
 /// A node whose only copy of the record "1b" is damaged.
-async fn damaged(directory: &Path, is_in_head: bool) -> (Cluster, TcpStream) {
+async fn damaged(directory: &Path, is_in_clean_section: bool) -> (Cluster, TcpStream) {
     let (node, mut connection) = start(Level::NEWEST, directory, &AT_ONCE).await;
     let cluster = Cluster { node };
     for key in ["a", "b", "c"] {
         // Each fills a page.
         let value = Some(format!("value of {key}").repeat(20_000).into());
         put_batch(&mut connection, batch(&[Record { value, ..record(0, 1000, Some(key)) }])).await;
-        if is_in_head || key == "a" {
+        if is_in_clean_section || key == "a" {
             until_state(&cluster.node, "clean").await;
         }
-        if !is_in_head {
+        if !is_in_clean_section {
             cluster.run(&format!("topics alter {TOPIC} --config min.compaction.lag.ms=3600000")).ok();
         }
     }
@@ -334,9 +334,9 @@ async fn compaction_goes_on_once_damaged_records_are_deleted() {
 
 #[tokio::test]
 async fn an_operator_drops_only_the_damaged_records() {
-    for is_in_head in [true, false] {
+    for is_in_clean_section in [true, false] {
         let directory = tempfile::tempdir().unwrap();
-        let (cluster, mut connection) = damaged(directory.path(), is_in_head).await;
+        let (cluster, mut connection) = damaged(directory.path(), is_in_clean_section).await;
         let run = |flag| cluster.run(&format!("topics drop-damaged {TOPIC} --json {flag}")).json();
         let found =
             |records| json!([{ "partition": 0, "first_offset": 1, "last_offset": 1, "records": records }]);

@@ -199,7 +199,7 @@ impl Keyed {
         // clock.
         let is_in_time = begun.elapsed() < Duration::from_millis(self.plan.delete_retention_ms)
             || !has_happened(Path::TombstonesRemoved);
-        // Readers get a transferred head only once its snapshot is stored.
+        // Readers get a transferred clean section only once its snapshot is stored.
         let jumps = [Path::SectionTransferred, Path::SnapshotInstalled, Path::ClockTurned];
         let sees_tombstones = is_in_time && !jumps.into_iter().any(has_happened);
         if !self.ledger.has_lost(&partition())

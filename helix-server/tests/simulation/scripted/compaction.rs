@@ -51,7 +51,7 @@ async fn keys_after_transfer(world: &World, table: &Keyed, place: Place) -> Vec<
 }
 
 #[test]
-fn a_damaged_head_is_copied_again() {
+fn a_damaged_clean_section_is_copied_again() {
     for place in 0..3 {
         block_on(async {
             let world = calm_cluster(0).await;

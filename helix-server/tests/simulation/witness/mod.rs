@@ -453,9 +453,9 @@ impl Inner {
             Event::Serving { .. } => {}
             Event::Sorted => self.seen.reach(Path::Sorted),
             Event::HeadChanged { is_filled, loses_tombstones } => {
-                self.on_head_changed(is_filled, loses_tombstones);
+                self.on_section_changed(is_filled, loses_tombstones);
             }
-            Event::HeadIncomplete => self.on_head_incomplete(place, group),
+            Event::HeadIncomplete => self.on_section_incomplete(place, group),
             Event::UncleanRecovery => self.on_unclean(place, group),
             Event::Verified => self.on_sound(place, group),
             Event::Released => self.on_released(place, group),
@@ -492,14 +492,14 @@ impl Inner {
         }
     }
 
-    fn on_head_changed(&mut self, is_filled: bool, loses_tombstones: bool) {
+    fn on_section_changed(&mut self, is_filled: bool, loses_tombstones: bool) {
         self.seen.reach(if is_filled { Path::SectionTransferred } else { Path::Compacted });
         if loses_tombstones && !is_filled {
             self.seen.reach(Path::TombstonesRemoved);
         }
     }
 
-    fn on_head_incomplete(&mut self, place: Place, group: GroupId) {
+    fn on_section_incomplete(&mut self, place: Place, group: GroupId) {
         if self.replicas.get(&(place, group)).is_some_and(|replica| !replica.damaged) {
             self.report_violation(format!(
                 "node {}, group {group}: its snapshot names a missing cleaned segment",

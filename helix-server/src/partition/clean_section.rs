@@ -1,6 +1,7 @@
-//! The head of a compacted partition: the records that survive from before the start of its Raft log. Pure.
+//! The clean section of a compacted partition: the records that survive from before the start of its Raft
+//! log. Pure.
 //!
-//! Each replica has its own. Between two heads a record may be missing, but never different.
+//! Each replica has its own. Between two clean sections a record may be missing, but never different.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,9 +10,9 @@ const FIRST_SEGMENT_ID: u64 = 1 << 62;
 /// A tombstone may stay this share of `delete.retention.ms` longer, so that few passes have to be remembered.
 const RETENTION_PARTS: i64 = 16;
 
-/// As the first tombstone, it has always expired and makes a pass due. A head with a batch that stays whole
-/// has it, so that a node finds the batch again after a start, and removes tombstones once the batch is
-/// deleted.
+/// As the first tombstone, it has always expired and makes a pass due. A clean section with a batch that
+/// stays whole has it, so that a node finds the batch again after a start, and removes tombstones once the
+/// batch is deleted.
 pub(crate) const LOOK_AGAIN: Option<i64> = Some(-1);
 
 /// Names the WAL group of a cleaned segment.
@@ -34,8 +35,8 @@ impl CleanedSegmentId {
     }
 }
 
-/// A part of a head. It has the surviving records from the end of the cleaned segment before it up to its
-/// own.
+/// A part of a clean section. It has the surviving records from the end of the cleaned segment before it up
+/// to its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CleanedSegment {
     pub(crate) id: CleanedSegmentId,
@@ -58,12 +59,12 @@ struct Cleaned {
     at_ms: i64,
 }
 
-/// What passes have done to a head, here or on the replicas that it was copied from.
+/// What passes have done to a clean section, here or on the replicas that it was copied from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// Tombstones below this offset may have been removed.
     pub(crate) gone: i64,
-    /// Records up to this offset may have superseded records of the head.
+    /// Records up to this offset may have superseded records of the clean section.
     pub(crate) through: i64,
     /// A random number that changes whenever tombstones may go.
     pub(crate) stamp: u64,
@@ -120,9 +121,9 @@ impl Progress {
     }
 }
 
-/// The head of a replica. Only its snapshot names it. The default is none.
+/// The clean section of a replica. Only its snapshot names it. The default is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct CleanSection {
     pub(crate) segments: Vec<CleanedSegment>,
     /// The offset at which the log begins.
     pub(crate) end: i64,
@@ -135,8 +136,8 @@ pub(crate) struct Head {
 /// New cleaned segments in place of the records from `from` up to `to`. Both are ends of segments or of log
 /// entries.
 #[derive(Debug)]
-pub(crate) struct HeadChange {
-    /// The version of the head on which it builds.
+pub(crate) struct SectionChange {
+    /// The version of the clean section on which it builds.
     pub(crate) version: u64,
     pub(crate) from: i64,
     pub(crate) to: i64,
@@ -144,8 +145,9 @@ pub(crate) struct HeadChange {
     pub(crate) progress: Progress,
 }
 
-impl Head {
-    /// A head up to `end` whose snapshot is unreadable. It reads like one that is damaged throughout.
+impl CleanSection {
+    /// A clean section up to `end` whose snapshot is unreadable. It reads like one that is damaged
+    /// throughout.
     pub(crate) fn lost(end: i64) -> Self {
         Self { segments: vec![CleanedSegment::lost(end)], end, ..Self::default() }
     }
@@ -175,13 +177,13 @@ impl Head {
         Self { segments: self.segments_from(log_start).to_vec(), progress: self.progress.clone(), ..*self }
     }
 
-    /// No head, in place of this one.
+    /// No clean section, in place of this one.
     pub(crate) fn discarded(&self) -> Self {
         Self { version: self.version + 1, ..Self::default() }
     }
 
-    /// The head after a change; `None` if another change has come first.
-    pub(crate) fn after(&self, change: &HeadChange) -> Option<Self> {
+    /// The clean section after a change; `None` if another change has come first.
+    pub(crate) fn after(&self, change: &SectionChange) -> Option<Self> {
         let segments =
             [&self.segments[..self.segment_at(change.from)], &change.segments, self.segments_from(change.to)];
         (change.version == self.version).then(|| Self {
@@ -205,20 +207,23 @@ mod tests {
 
     #[test]
     fn a_change_replaces_its_range_whatever_retention_has_done_meanwhile() {
-        let head = Head { segments: segments(&[10, 20, 30, 40]), end: 45, ..Head::default() };
-        let change = |from, to, ends: &[i64]| HeadChange {
+        let section =
+            CleanSection { segments: segments(&[10, 20, 30, 40]), end: 45, ..CleanSection::default() };
+        let change = |from, to, ends: &[i64]| SectionChange {
             version: 0,
             from,
             to,
             segments: segments(ends),
             progress: Progress::default(),
         };
-        let after = |head: &Head, change| head.after(&change).map(|head| (head.segments, head.end));
-        assert_eq!(after(&head, change(10, 30, &[25])), Some((segments(&[10, 25, 40]), 45)));
-        assert_eq!(after(&head, change(30, 60, &[])), Some((segments(&[10, 20, 30]), 60)));
-        assert_eq!(after(&head.starting_at(20), change(10, 30, &[25])), Some((segments(&[25, 40]), 45)));
-        assert_eq!(after(&head.discarded(), change(10, 30, &[25])), None);
-        assert!(head.starting_at(44).exists() && !head.starting_at(45).exists());
+        let after = |section: &CleanSection, change| {
+            section.after(&change).map(|section| (section.segments, section.end))
+        };
+        assert_eq!(after(&section, change(10, 30, &[25])), Some((segments(&[10, 25, 40]), 45)));
+        assert_eq!(after(&section, change(30, 60, &[])), Some((segments(&[10, 20, 30]), 60)));
+        assert_eq!(after(&section.starting_at(20), change(10, 30, &[25])), Some((segments(&[25, 40]), 45)));
+        assert_eq!(after(&section.discarded(), change(10, 30, &[25])), None);
+        assert!(section.starting_at(44).exists() && !section.starting_at(45).exists());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! How readers reach the head of a compacted partition and its segments.
+//! How readers reach the clean section of a compacted partition and its segments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use helix_raft::Index;
 use helix_wal::{GroupId, LogIndex, Offset, ReadError, Wal};
 
 use crate::entry::ToWal;
-use crate::partition::head::{CleanedSegment, CleanedSegmentId, Head};
+use crate::partition::clean_section::{CleanSection, CleanedSegment, CleanedSegmentId};
 use crate::partition::view::PartitionView;
 
-/// The index under which damage in a head is reported. No entry has it.
-pub(crate) const HEAD_INDEX: Index = Index::ZERO;
+/// The index under which damage in a clean section is reported. No entry has it.
+pub(crate) const CLEAN_SECTION_INDEX: Index = Index::ZERO;
 
-/// Reads with the current head, and again if that changes meanwhile: its cleaned segments, or the log after
-/// it, may be gone.
-pub(super) fn with_head<T>(view: &PartitionView, read: impl Fn(&Head) -> T) -> T {
+/// Reads with the current clean section, and again if that changes meanwhile: its cleaned segments, or the
+/// log after it, may be gone.
+pub(super) fn with_clean_section<T>(view: &PartitionView, read: impl Fn(&CleanSection) -> T) -> T {
     loop {
-        let head = view.head();
-        let result = read(&head);
-        if Arc::ptr_eq(&head, &view.head()) {
+        let section = view.clean_section();
+        let result = read(&section);
+        if Arc::ptr_eq(&section, &view.clean_section()) {
             return result;
         }
     }
@@ -49,12 +49,12 @@ pub(crate) fn loose_segments(wal: &Wal, views: &[Arc<PartitionView>]) -> usize {
     let mut segments: BTreeSet<CleanedSegmentId> =
         wal.groups().into_iter().filter_map(CleanedSegmentId::of).collect();
     for view in views {
-        view.head().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
+        view.clean_section().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
     }
     segments.len()
 }
 
-/// Reads from the WAL group of a cleaned segment. Its damage becomes that of the partition's head.
+/// Reads from the WAL group of a cleaned segment. Its damage becomes that of the partition's clean section.
 pub(super) fn in_segment<T>(
     wal: &Wal,
     view: &PartitionView,
@@ -63,7 +63,7 @@ pub(super) fn in_segment<T>(
 ) -> Result<T, ReadError> {
     match is_complete(wal, segment).then(|| read(segment.id.group())) {
         None | Some(Err(ReadError::Damaged { .. } | ReadError::UnknownGroup(_))) => {
-            Err(ReadError::Damaged { group: view.group.to_wal(), index: HEAD_INDEX.to_wal() })
+            Err(ReadError::Damaged { group: view.group.to_wal(), index: CLEAN_SECTION_INDEX.to_wal() })
         }
         Some(result) => result,
     }

@@ -1,5 +1,5 @@
-//! The heads of a shard's replicas: changes them, and deletes the cleaned segments that no snapshot names any
-//! more.
+//! The clean sections of a shard's replicas: changes them, and deletes the cleaned segments that no snapshot
+//! names any more.
 //!
 //! The order is always the same. New cleaned segments are durable first, then the snapshot, and only then do
 //! old segments go.
@@ -14,24 +14,26 @@ use crate::entry::Command;
 use crate::env::Event;
 use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::{CleanedSegment, CleanedSegmentId, Head};
-use crate::partition::reader::head::is_complete;
-use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
+use crate::partition::clean_section::{CleanSection, CleanedSegment, CleanedSegmentId};
+use crate::partition::reader::clean_section::is_complete;
+use crate::shard::checkpoint::{GroupCheckpoint, stored_section};
 use crate::shard::compaction::copied::Goal;
 use crate::shard::compaction::snapshot_transfer::Need;
 use crate::shard::core::Shard;
 use crate::shard::entries::delete_cleaned_segments;
-use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
+use crate::shard::mailbox::{NewSection, SectionCause, SectionMessage};
 
 /// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored.
 pub(super) type NamedSegments = HashMap<GroupId, BTreeSet<CleanedSegmentId>>;
 
 /// The cleaned segments that the snapshots of recovered groups name.
 pub(crate) fn named_segments(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedSegments {
-    let heads = recovered
+    let sections = recovered
         .iter()
-        .filter_map(|(group, found)| Some((*group, stored_head(found).filter(Head::exists)?)));
-    heads.map(|(group, head)| (group, head.segments.iter().map(|segment| segment.id).collect())).collect()
+        .filter_map(|(group, found)| Some((*group, stored_section(found).filter(CleanSection::exists)?)));
+    sections
+        .map(|(group, section)| (group, section.segments.iter().map(|segment| segment.id).collect()))
+        .collect()
 }
 
 /// Deletes the cleaned segments that a crash has left without a snapshot, unless an unreadable snapshot may
@@ -45,45 +47,45 @@ pub(crate) fn delete_unnamed(
         return;
     }
     for found in recovered.values() {
-        let Some(head) = stored_head(found) else { return };
-        head.segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
+        let Some(section) = stored_section(found) else { return };
+        section.segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
     }
     delete_cleaned_segments(wal, segments);
 }
 
-/// The head with which a partition is opened.
-pub(super) fn opened_head(recovered: &RecoveredGroup, state: &PartitionCheckpoint) -> Head {
+/// The clean section with which a partition is opened.
+pub(super) fn opened_section(recovered: &RecoveredGroup, state: &PartitionCheckpoint) -> CleanSection {
     let end = recovered.bounds.start_offset.0 as i64;
     let has_one = state.compactable.is_some() && state.log_start < end;
-    let stored = stored_head(recovered).filter(|head| head.exists() || !has_one);
-    stored.unwrap_or_else(|| if has_one { Head::lost(end) } else { Head::default() })
+    let stored = stored_section(recovered).filter(|section| section.exists() || !has_one);
+    stored.unwrap_or_else(|| if has_one { CleanSection::lost(end) } else { CleanSection::default() })
 }
 
 impl Shard {
-    pub(super) fn on_head_message(&mut self, group: GroupId, message: HeadMessage) {
+    pub(super) fn on_section_message(&mut self, group: GroupId, message: SectionMessage) {
         match message {
-            HeadMessage::StartRefused => _ = self.work.refused_starts.insert(group),
-            HeadMessage::GroupDeleted { obsolete } => self.delete_obsolete(group, &obsolete),
-            HeadMessage::Allow { end } => self.guarded(group, |shard| shard.allow_up_to(group, end)),
-            HeadMessage::Change { new, first_kept, reply } => {
-                self.guarded(group, |shard| _ = reply.send(shard.change_head(*new, first_kept)));
+            SectionMessage::StartRefused => _ = self.work.refused_starts.insert(group),
+            SectionMessage::GroupDeleted { obsolete } => self.delete_obsolete(group, &obsolete),
+            SectionMessage::Allow { end } => self.guarded(group, |shard| shard.allow_up_to(group, end)),
+            SectionMessage::Change { new, first_kept, reply } => {
+                self.guarded(group, |shard| _ = reply.send(shard.change_clean_section(*new, first_kept)));
             }
         }
     }
 
     /// Asks for a snapshot transfer if a replica that has just been opened lacks pages.
-    pub(super) fn check_head(&self, group: GroupId) {
+    pub(super) fn check_clean_section(&self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
-        let head = view.head();
+        let section = view.clean_section();
         let missing = Vec::from_iter(
-            head.segments.iter().filter(|segment| !is_complete(&self.context.dir(group).wal, segment)),
+            section.segments.iter().filter(|segment| !is_complete(&self.context.dir(group).wal, segment)),
         );
         // A snapshot transfer may have given up cleaned segments on purpose.
         if missing.iter().any(|segment| **segment != CleanedSegment::lost(segment.end)) {
             self.context.env.show(group, &Event::HeadIncomplete);
         }
         if !missing.is_empty() {
-            self.context.snapshot_transfers.want(group, Need::Head);
+            self.context.snapshot_transfers.want(group, Need::CleanSection);
         }
     }
 
@@ -96,7 +98,8 @@ impl Shard {
         }
     }
 
-    /// Keeps a snapshot with a head from the Raft core until the head is here. Returns all other messages.
+    /// Keeps a snapshot with a clean section from the Raft core until the section is here. Returns all other
+    /// messages.
     pub(super) fn hold_for_transfer(&self, message: Message<Command>) -> Option<Message<Command>> {
         let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
             return Some(message);
@@ -126,29 +129,29 @@ impl Shard {
     /// Takes the result of a pass or a snapshot transfer. If the change ends in the log, `first_kept` is the
     /// entry after it. Returns false, and deletes the new cleaned segments, if the replica has changed
     /// meanwhile.
-    fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
-        let NewHead { view, change, cause } = new;
+    fn change_clean_section(&mut self, new: NewSection, first_kept: Option<(Index, Offset)>) -> bool {
+        let NewSection { view, change, cause } = new;
         let group = view.group;
         let is_current = self.context.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
         let applied = self.replicas.get(group).map_or(Index::ZERO, |replica| replica.applied());
         // Entries after the last applied one have no records, or they would not lie before the first kept one.
         let start =
             first_kept.map_or_else(Default::default, |(index, offset)| (index.prev().min(applied), offset));
-        let before = view.head();
+        let before = view.clean_section();
         let event = Event::HeadChanged {
-            is_filled: matches!(cause, HeadCause::Repair | HeadCause::Install(_)),
+            is_filled: matches!(cause, SectionCause::Repair | SectionCause::Install(_)),
             loses_tombstones: change.progress.stamp != before.progress.stamp,
         };
-        // After an unclean recovery, a head that is of no use may even reach beyond the leader's.
-        let is_replaced = matches!(cause, HeadCause::Install(_)) && change.from == 0;
+        // After an unclean recovery, a clean section that is of no use may even reach beyond the leader's.
+        let is_replaced = matches!(cause, SectionCause::Install(_)) && change.from == 0;
         let base = before.starting_at(if is_replaced { i64::MAX } else { 0 });
-        let is_taken = base.after(&change).filter(|_| is_current).is_some_and(|mut head| match cause {
-            HeadCause::Install(message) => self.install_transferred(*message, head),
-            HeadCause::Pass | HeadCause::Repair => self.write_start(group, start, &head),
-            HeadCause::EndOfPass => {
+        let is_taken = base.after(&change).filter(|_| is_current).is_some_and(|mut section| match cause {
+            SectionCause::Install(message) => self.install_transferred(*message, section),
+            SectionCause::Pass | SectionCause::Repair => self.write_start(group, start, &section),
+            SectionCause::EndOfPass => {
                 let retention_ms = view.compactable().map_or(i64::MAX, |allowed| allowed.delete_retention_ms);
-                head.progress.note_cleaned(change.to, self.context.env.stamp_ms(), retention_ms);
-                self.write_start(group, start, &head)
+                section.progress.note_cleaned(change.to, self.context.env.stamp_ms(), retention_ms);
+                self.write_start(group, start, &section)
             }
         });
         if is_taken {
@@ -164,36 +167,36 @@ impl Shard {
         is_taken
     }
 
-    /// Gives the Raft core the snapshot whose head is here now. Returns whether it has accepted it.
-    fn install_transferred(&mut self, message: Message<Command>, head: Head) -> bool {
+    /// Gives the Raft core the snapshot whose clean section is here now. Returns whether it has accepted it.
+    fn install_transferred(&mut self, message: Message<Command>, section: CleanSection) -> bool {
         let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
-            impossible!("a message without a snapshot was held for its head");
+            impossible!("a message without a snapshot was held for its clean section");
             return false;
         };
         let Some(replica) = self.replicas.get_mut(group) else {
             impossible!("group {group} has a view, but is not open");
             return false;
         };
-        replica.transferred = Some((snapshot.index, head));
+        replica.transferred = Some((snapshot.index, section));
         self.raft.step(message);
         self.process_ready();
         self.replicas.get_mut(group).is_some_and(|replica| replica.transferred.take().is_none())
     }
 
-    /// The head that goes with a snapshot from the leader at `index`.
-    pub(super) fn head_to_install(&mut self, group: GroupId, index: Index) -> Head {
+    /// The clean section that goes with a snapshot from the leader at `index`.
+    pub(super) fn section_to_install(&mut self, group: GroupId, index: Index) -> CleanSection {
         let transferred = self
             .replicas
             .get_mut(group)
             .and_then(|replica| replica.transferred.take_if(|(at, _)| *at == index));
-        let none = || self.context.partitions.get(group).map(|view| view.head().discarded());
-        transferred.map(|(_, head)| head).or_else(none).unwrap_or_default()
+        let none = || self.context.partitions.get(group).map(|view| view.clean_section().discarded());
+        transferred.map(|(_, section)| section).or_else(none).unwrap_or_default()
     }
 
-    /// A snapshot with this head is about to be written. Returns the cleaned segments that can go once it is
-    /// durable.
-    pub(super) fn name_segments(&mut self, group: GroupId, head: &Head) -> Vec<CleanedSegmentId> {
-        let now: BTreeSet<CleanedSegmentId> = head.segments.iter().map(|segment| segment.id).collect();
+    /// A snapshot with this clean section is about to be written. Returns the cleaned segments that can go
+    /// once it is durable.
+    pub(super) fn name_segments(&mut self, group: GroupId, section: &CleanSection) -> Vec<CleanedSegmentId> {
+        let now: BTreeSet<CleanedSegmentId> = section.segments.iter().map(|segment| segment.id).collect();
         if now.is_empty() && !self.named_segments.contains_key(&group) {
             return Vec::new();
         }
