@@ -29,18 +29,18 @@ pub(crate) struct Pending {
 pub(crate) struct Usage {
     pub(crate) space: Option<DiskSpace>,
     pub(crate) room: Room,
-    /// It refuses records.
+    /// The directory refuses records.
     pub(crate) is_full: bool,
 }
 
 pub(crate) struct LogDir {
-    /// Its place among the open directories. The primary has 0.
+    /// The directory's place among the open directories. The primary has 0.
     pub(crate) number: usize,
     pub(crate) id: DirId,
     pub(crate) path: PathBuf,
     /// Equal for the directories of one file system.
     pub(crate) device: u64,
-    /// Has its meter.
+    /// The environment that measures this directory's disk operations.
     pub(crate) env: Env,
     pub(crate) root: Arc<dyn Disk>,
     pub(crate) wal: Wal,

@@ -34,13 +34,13 @@ pub(crate) enum Location {
     Offline(DirId),
     /// In a directory that was given up.
     Lost,
-    /// It has none yet.
+    /// The replica has no directory yet.
     Nowhere,
 }
 
 pub(crate) struct LogDirs {
     open: Vec<Arc<LogDir>>,
-    /// Those that the node has started without.
+    /// The directories that the node has started without.
     absent: Vec<Offline>,
     /// A node with one directory assigns nothing.
     is_single: bool,
@@ -159,7 +159,7 @@ impl LogDirs {
         let _is_stopping = self.updates.send((change, Box::new(recorded)));
     }
 
-    /// The same, with a receiver for that moment.
+    /// Like [`Self::change`], with a receiver for the moment at which the change is durable.
     pub(crate) fn record(&self, change: DirChange) -> oneshot::Receiver<()> {
         let (done, recorded) = oneshot::channel();
         self.change(change, || _ = done.send(()));

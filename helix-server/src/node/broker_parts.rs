@@ -152,7 +152,7 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     parts.metrics.watch_cluster(move || {
         let (surveyor, services) = (Arc::clone(&surveyor), surveyed.upgrade());
         Box::pin(async move {
-            // It may read the log, and the other metrics have to show a stalled disk.
+            // The survey may read the log, and the other metrics have to show a stalled disk.
             let services = services?;
             unless_stalled(&services.broker, surveyor.survey(Arc::clone(&services))).await.ok()?
         })

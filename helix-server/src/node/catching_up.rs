@@ -64,7 +64,7 @@ impl CatchingUp {
         image.broker_of_replica(self.me).filter(|broker| broker.incarnation == self.incarnation)?;
         let impaired = self.health.view().impaired.get(&self.me).cloned().unwrap_or_default();
         let lags = |group| match self.leaders.get(group) {
-            // It can't catch up, and the other directories serve.
+            // This replica can't catch up, and the other directories serve.
             _ if impaired.offline.contains(&group) || impaired.full.contains(&group) => false,
             Some(info) if info.leader.is_some() => !info.in_sync.contains(&self.me),
             _ => without_leader,

@@ -1,4 +1,4 @@
-//! Has the WAL erase what topics with a `max.compaction.lag.ms` have removed, which people use as a deadline.
+//! Lets the WAL erase what topics with a `max.compaction.lag.ms` have removed. People use it as a deadline.
 //!
 //! An erasure copies the records of all topics that share a segment with removed ones. So partitions wait for
 //! each other.

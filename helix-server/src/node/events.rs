@@ -158,7 +158,7 @@ impl PeerEvents for NodeEvents {
             self.foreign_peers.note(node, &state);
         }
         if let PeerState::Connected(peer) = &state {
-            // It may be a new process, which leads nothing, and it may have missed changes.
+            // The peer may be a new process, which leads nothing, and it may have missed changes.
             self.queue(*peer, ControlMessage::Leaders(Vec::new()));
             self.shards.announce_to(node);
         }

@@ -128,7 +128,7 @@ struct Present {
     unopened: BTreeSet<GroupId>,
     /// Created groups that have left this node, with their floors.
     left: BTreeMap<GroupId, Position>,
-    /// Those that had left at the last synced checkpoint.
+    /// The groups that had left at the last synced checkpoint.
     left_on_disk: BTreeMap<GroupId, Position>,
     /// Groups to delete in the next round.
     to_delete: Vec<GroupId>,
@@ -369,7 +369,7 @@ impl Reconciler {
         for group in released {
             present.left.remove(&group);
             present.created.remove(&group);
-            // Its vote stays until the topic is deleted.
+            // The replica's vote stays until the topic is deleted.
             present.stored.insert(group);
         }
     }

@@ -25,9 +25,9 @@ const COUNTED_BYTES: (u64, u64) = (64 << 10, 4 << 20);
 #[derive(Default)]
 struct Refills {
     offline_since: BTreeMap<DirId, Instant>,
-    /// Each with its new directory and its size.
+    /// The replicas that are being refilled, each with its new directory and its size.
     filling: BTreeMap<GroupId, (usize, u64)>,
-    /// Those that have to wait must not keep the others from their turn.
+    /// The next round begins after this group, so that replicas which must wait leave the others a turn.
     last_asked: Option<GroupId>,
     no_room: LogLimit,
 }
@@ -53,7 +53,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
 }
 
 impl Refills {
-    /// By their leaders.
+    /// The replicas that are due for a refill, by their leaders.
     fn due(&mut self, broker: &Broker) -> BTreeMap<NodeId, Vec<GroupId>> {
         let (dirs, mut by_leader) = (broker.dirs(), BTreeMap::<_, Vec<_>>::new());
         for dir in dirs.offline() {

@@ -34,7 +34,7 @@ pub(super) async fn wait(parts: &Parts, engine: &Engine, broker: &Broker) {
         return;
     }
     info!("this disk is blank: asking the other nodes whether all partitions have their replicas");
-    // It may have registered just before a crash. Then it gets replicas, and others may wait for it.
+    // The disk may have registered just before a crash. Then it gets replicas, and others may wait for it.
     while !is_known(me, broker) || planted("registered-disk-waits") {
         let Some(reason) = reported(engine, broker).await else { break };
         if obstacle.get().as_ref() != Some(&reason) {

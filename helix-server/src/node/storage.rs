@@ -71,7 +71,7 @@ pub(super) const LOG_DIRS: &str = "the log directories";
 
 /// Everything on disk, open.
 pub(super) struct Storage {
-    /// They hold the locks.
+    /// These handles hold the locks of the log directories.
     pub(super) directories: Vec<DataDir>,
     pub(super) state: StateFile,
     pub(super) dirs: Arc<LogDirs>,
@@ -256,7 +256,7 @@ impl Logs {
         let groups: HashMap<_, _> =
             found.groups.into_iter().map(|(group, it)| (group.to_raft(), it)).collect();
         if !dir.is_primary() {
-            // Their topics were deleted while the directory was offline, which the metadata will show.
+            // A stray log's topic was deleted while its directory was offline, as the metadata will show.
             let is_stray = |it: &&GroupId| {
                 !state.directories().assigned.contains_key(it) && !self.recovered.contains_key(it)
             };

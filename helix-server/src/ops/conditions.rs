@@ -7,7 +7,7 @@ use crate::ids::NodeId;
 /// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Finding`]s of all
 /// nodes.
 pub(crate) const CONDITIONS_TAG: i32 = 0x485C;
-/// That of Metadata in which they ask whether the node's metadata is stuck. The response has it only then.
+/// The tagged field of Metadata that asks whether the node's metadata is stuck. A response has it if so.
 pub(crate) const STUCK_TAG: i32 = 0x485D;
 
 /// How well a node can lead, from best to worst.
@@ -15,16 +15,16 @@ pub(crate) const STUCK_TAG: i32 = 0x485D;
 pub(crate) enum Fitness {
     #[default]
     Fit,
-    /// It keeps its leaderships, but none return to it. All worse nodes hand theirs over.
+    /// The node keeps its leaderships, but none return to it. All worse nodes hand theirs over.
     Recovered,
     Demoted,
-    /// It may refuse logins.
+    /// The node may refuse logins.
     WrongClock,
     Slow,
     Unreadable,
-    /// It stores metadata and votes, but no records.
+    /// The node stores metadata and votes, but no records.
     Full,
-    /// It stores nothing.
+    /// The node stores nothing.
     Stalled,
 }
 
@@ -84,7 +84,7 @@ impl Condition {
         self.facts().0
     }
 
-    /// Its name, its effect, and the rest of a sentence about the node.
+    /// The condition's name, its effect, and the rest of a sentence about the node.
     const fn facts(self) -> (&'static str, Fitness, &'static str) {
         match self {
             Self::DiskStalled => ("disk_stalled", Fitness::Stalled, "has a disk that doesn't respond"),
@@ -101,7 +101,7 @@ impl Condition {
             Self::RecordsDamaged => ("records_damaged", Fitness::Fit, "has damaged records"),
             Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster may have lost"),
             Self::ClockStepped => ("clock_stepped", Fitness::Fit, "has a clock that has jumped"),
-            // It costs the node only its tiered partitions.
+            // An unusable store costs the node only its tiered partitions.
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the store of tiered topics"),
             Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
@@ -154,7 +154,7 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// That of the worst finding.
+/// The fitness of the worst finding.
 pub(crate) fn fitness_of<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Fitness {
     findings.into_iter().map(|finding| finding.fitness).max().unwrap_or_default()
 }

@@ -199,7 +199,7 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    /// Those of earlier processes. A node that loses its current one writes another.
+    /// The tokens of earlier processes. A node that loses its current one writes another.
     fn old_tokens(&self) -> Vec<String> {
         let (stores, probe) = (&self.broker.health().view().stores, self.broker.tier().probe.lock());
         let peers = stores.peers.values().filter(|it| it.is_alive).map(|it| (it.node, it.token()));

@@ -28,11 +28,11 @@ const GROUPS_PER_MESSAGE: usize = 1000;
 
 /// A partition with a replica on this node.
 pub(super) struct Hosted {
-    /// Its topic and number.
+    /// The partition's topic and number.
     pub(super) name: String,
     pub(super) topic_id: Uuid,
     number: u32,
-    /// Those of its target and those that it is leaving, except on dead nodes that are being drained.
+    /// The target replicas and those that the partition is leaving, except on dead nodes that are drained.
     pub(super) replicas: Vec<ReplicaAssignment>,
     target: Vec<ReplicaId>,
     /// A node that had the partition before any move, and is down. Its replica may be intact.

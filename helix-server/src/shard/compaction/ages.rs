@@ -71,7 +71,7 @@ impl Ages {
         Ok(self.wal.first_offset_after(view.group.to_wal(), last)?.map_or(i64::MAX, |offset| offset.0 as i64))
     }
 
-    /// The same by timestamps, among the entries that end above `from`.
+    /// Like [`Self::arrived_within`], but by timestamps, and among the entries that end above `from`.
     pub(super) fn stamped_within(
         &self,
         view: &PartitionView,

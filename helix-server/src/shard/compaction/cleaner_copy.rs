@@ -1,8 +1,8 @@
 //! The second half of a pass: copies the survivors into new cleaned segments, first those of the clean
 //! section, then those of the log.
 //!
-//! It goes by rising offsets, and each step of the way is a valid clean section: the older values of a key go
-//! no later than its tombstone. A cleaned segment in which nothing is dead stays as it is, unread.
+//! The copy goes by rising offsets, and each step of the way is a valid clean section: the older values of a
+//! key go no later than its tombstone. A cleaned segment in which nothing is dead stays as it is, unread.
 
 use std::ops::Range;
 

@@ -72,7 +72,7 @@ pub(super) fn kept_end(
 pub(super) struct Copied {
     pub(super) from: i64,
     pub(super) next: i64,
-    /// That of the last part.
+    /// The stamp of the last part.
     stamp: Option<u64>,
     pub(super) progress: Progress,
     pub(super) writer: SegmentWriter,

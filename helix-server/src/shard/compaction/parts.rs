@@ -82,7 +82,7 @@ impl CompactionParts {
         }
     }
 
-    /// Has the shard change a clean section. If it refuses, the new cleaned segments are deleted.
+    /// Asks the shard to change a clean section. If it refuses, the new cleaned segments are deleted.
     pub(super) async fn hand_over(&self, new: NewSection) -> Result<(), CompactionError> {
         let (wal, group, to) = (self.wal(&new.view).clone(), new.view.group, new.change.to);
         let first_kept =

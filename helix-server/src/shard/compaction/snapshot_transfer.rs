@@ -270,7 +270,7 @@ impl SnapshotTransfers {
         (due, wanted.values().map(|it| it.due).filter(|due| *due > now).min())
     }
 
-    /// Has the sources keep their tombstones, with a request for no records.
+    /// Makes the sources keep their tombstones, with a request for no records.
     fn remind_sources(&self) {
         let sources =
             Vec::from_iter(self.0.wanted.lock().iter().filter_map(|(group, it)| Some((*group, it.source?))));
@@ -301,7 +301,7 @@ impl SnapshotTransfers {
         let mut wanted = self.0.wanted.lock();
         match wanted.get_mut(&group) {
             Some(known) if known.need.rank() > rank => {}
-            // It may have given up cleaned segments.
+            // The failed transfer may have given up cleaned segments.
             Some(known) if outcome.is_err() && !is_retried && self.lacks_segments(group) => {
                 (known.need, known.source) = (Need::CleanSection, None);
             }

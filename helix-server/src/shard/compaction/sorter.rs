@@ -80,7 +80,7 @@ impl<const N: usize> Sorter<N> {
         }
     }
 
-    /// Its file then takes at most half of the free space, and leaves the rest to the log.
+    /// Limits the sorter's file to half of the free space, which leaves the rest to the log.
     pub(super) fn sparing(self) -> Self {
         Self { is_sparing: true, ..self }
     }
