@@ -1,5 +1,6 @@
 //! The public handle: opens a log, runs its threads, and forwards calls.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
@@ -11,7 +12,8 @@ use crate::concurrent::Schedule;
 use crate::damage::Counting;
 use crate::disk::{Disk, NoteFile, is_out_of_space};
 use crate::error::{
-    AppendError, CloseError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
+    AppendError, CloseError, FatalError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError,
+    RepairError,
 };
 use crate::housekeeper::{self, Housekeeper};
 use crate::import::Import;
@@ -526,7 +528,7 @@ impl Wal {
     /// Stops the log without waiting for the disk. Queued and later appends fail.
     pub fn abort(&self, reason: &str) {
         let shared = self.shared();
-        shared.fail(&crate::error::FatalError::new("using the disk", std::io::Error::other(reason)));
+        shared.fail(&FatalError::new("using the disk", std::io::Error::other(reason)));
         shared.abandon();
         for command in shared.take_commands() {
             if let WriterCommand::Append(unit) = command {
@@ -604,15 +606,11 @@ impl Drop for WalHandle {
 
 impl Threads {
     fn start(shared: &Arc<WalShared>, writer: Writer) -> std::io::Result<Self> {
-        let named = |name: &str| thread::Builder::new().name(name.to_owned());
-        let for_syncer = Arc::clone(shared);
-        let housekeeper = |name, housekeeper: Housekeeper| {
-            let shared = Arc::clone(shared);
-            named(name).spawn(move || housekeeper.run(&shared))
-        };
+        let housekeeper =
+            |name, housekeeper: Housekeeper| spawn(name, shared, move |shared| housekeeper.run(shared));
         Ok(Self {
-            writer: named("wal-writer").spawn(move || writer::run(writer))?,
-            syncer: named("wal-syncer").spawn(move || syncer::run(&for_syncer))?,
+            writer: spawn("wal-writer", shared, move |_| writer::run(writer))?,
+            syncer: spawn("wal-syncer", shared, syncer::run)?,
             housekeepers: [
                 housekeeper("wal-sealer", Housekeeper::Sealer)?,
                 housekeeper("wal-preparer", Housekeeper::Preparer)?,
@@ -629,6 +627,21 @@ impl Threads {
         shared.stop_housekeeper();
         self.housekeepers.into_iter().for_each(join);
     }
+}
+
+/// Starts a thread whose panic stops the log. Otherwise appends would wait for that thread for ever.
+fn spawn(
+    name: &'static str,
+    shared: &Arc<WalShared>,
+    work: impl FnOnce(&Arc<WalShared>) + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    let shared = Arc::clone(shared);
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        if catch_unwind(AssertUnwindSafe(|| work(&shared))).is_err() {
+            let cause = std::io::Error::other("it has panicked; report this bug with the log");
+            shared.fail(&FatalError::new(format!("the thread {name}"), cause));
+        }
+    })
 }
 
 fn join(thread: JoinHandle<()>) {

@@ -200,6 +200,18 @@ fn queued_records_are_written_in_batches_of_eight_mib() {
     assert_eq!(writes(&[four_mib, four_mib, 8]), 2);
 }
 
+#[test]
+fn a_panic_in_one_of_its_threads_stops_the_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let (report, failures) = mpsc::channel();
+    let on_fatal = Arc::new(move |error: &helix_wal::FatalError| report.send(error.to_string()).unwrap());
+    let disk = Arc::new(RealDisk::new(directory.path()).unwrap());
+    let (wal, _) = Wal::open(disk, WalOptions { on_fatal, ..options() }).unwrap();
+    wal.append(vec![entry(1, 1)], Durability::PageCache, |_| panic!("a bug in a completion"));
+    let failure = failures.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+    assert!(failure.contains("the thread wal-writer") && failure.contains("panicked"), "{failure}");
+}
+
 /// The threads of a dropped log end by themselves and release the lock of the directory.
 #[test]
 fn a_dropped_log_releases_its_directory() {
