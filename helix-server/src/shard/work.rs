@@ -28,6 +28,9 @@ impl Work {
         for queue in [gathering, refused_starts, untrimmed, reconfiguring, newly_led] {
             queue.remove(&group);
         }
-        refilling.retain(|(refilled, _)| *refilled != group);
+        let followers = (group, ReplicaId(0))..=(group, ReplicaId(u64::MAX));
+        for refill in Vec::from_iter(refilling.range(followers).copied()) {
+            refilling.remove(&refill);
+        }
     }
 }
