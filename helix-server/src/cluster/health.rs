@@ -69,7 +69,7 @@ pub(crate) struct NodeHealth {
 }
 
 /// The conclusions at one moment.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct HealthView {
     pub(crate) own: HealthReport,
     pub(crate) stores: Stores,

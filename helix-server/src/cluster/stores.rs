@@ -24,7 +24,7 @@ pub(crate) struct Peer {
 }
 
 /// The conclusions of this node. An outage takes no proof back.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Stores {
     pub(crate) own: StoreReport,
     pub(crate) peers: BTreeMap<ReplicaId, Peer>,

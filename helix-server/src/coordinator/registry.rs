@@ -20,7 +20,7 @@ use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::is_coordinated;
-use crate::env::Task;
+use crate::env::{Env, Job, RestartPauses, Task};
 use crate::log_limit::LogLimit;
 use crate::ordered::CollectOrdered;
 use crate::partition::view::{Leadership, PartitionView};
@@ -311,6 +311,7 @@ impl<M: StateMachine> Coordinators<M> {
             PartitionLog::new(Arc::clone(&self.broker), view, epoch, self.topic, Arc::clone(&self.failures));
         let (topic, connections) = (self.topic, self.begin_tenure(partition, epoch));
         let (new_machine, deliver) = (Arc::clone(&self.new_machine), Arc::clone(&self.deliver));
+        let env = self.broker.env().clone();
         let task = self.broker.env().spawn(async move {
             let new_runtime = |is_first| {
                 Runtime::new(
@@ -320,7 +321,7 @@ impl<M: StateMachine> Coordinators<M> {
                     is_first,
                 )
             };
-            let ended = run_until_deposed(&log, new_runtime, queue, stopped, &stage).await;
+            let ended = run_until_deposed(&env, &log, new_runtime, queue, stopped, &stage).await;
             debug!(topic, partition, epoch, ?ended, "coordinator ended");
         });
         Running { leadership, stop, task }
@@ -419,26 +420,32 @@ impl Running {
 }
 
 /// Runs a coordinator until its leadership ends. During a handover of leadership, appends are refused. If the
-/// handover then fails, this node keeps leading and the coordinator starts again.
+/// handover then fails, this node keeps leading and the coordinator starts again, as it does after a panic.
 async fn run_until_deposed<M: StateMachine>(
+    env: &Env,
     log: &PartitionLog,
-    new_runtime: impl Fn(bool) -> Runtime<M>,
+    new_runtime: impl Fn(bool) -> Runtime<M> + Send + Sync,
     mut queue: mpsc::Receiver<M::Call>,
     mut stop: watch::Receiver<bool>,
     stage: &RwLock<Stage>,
 ) -> Ended {
     let mut first = true;
+    let mut pauses = RestartPauses::new();
     loop {
-        let runtime = new_runtime(first);
-        let ended = runtime.run(&mut queue, &mut stop, || *stage.write() = Stage::Serving).await;
-        *stage.write() = if ended == Ended::Unreadable { Stage::Unreadable } else { Stage::Loading };
-        if ended != Ended::NotLeader || !log.is_led() {
-            return ended;
-        }
+        let begun = Instant::now();
+        let serve = || *stage.write() = Stage::Serving;
+        let run = Box::pin(async { new_runtime(first).run(&mut queue, &mut stop, serve).await });
+        let ended = env.run_job(Job::PartitionCoordinator, run).await;
+        *stage.write() = if ended == Some(Ended::Unreadable) { Stage::Unreadable } else { Stage::Loading };
+        let pause = match ended {
+            Some(Ended::NotLeader) if log.is_led() => RESTART_DELAY,
+            Some(ended) => return ended,
+            None => pauses.after_run_of(begun.elapsed()),
+        };
         tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
-            () = tokio::time::sleep(RESTART_DELAY) => first = false,
+            () = tokio::time::sleep(pause) => first = false,
         }
     }
 }

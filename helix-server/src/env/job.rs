@@ -130,6 +130,10 @@ jobs! {
     FullDiskRetention = "full_disk_retention", Restarts;
     /// Notes unclean recoveries of the schema registry's partition.
     SchemaLossCheck = "schema_loss_check", Restarts;
+    /// Coordinates the groups, transactions or schemas of one internal partition. It restarts from the log.
+    PartitionCoordinator = "partition_coordinator", Restarts;
+    /// Stores the progress of one share group in one partition. The next fetch restarts it.
+    SharePartition = "share_partition", Restarts;
     /// Prints the addresses of a development node once it is ready.
     DevAnnouncement = "dev_announcement", Restarts;
 }

@@ -61,6 +61,7 @@ pub use job::Job;
 pub use observe::{Event, Observer};
 pub(crate) use panics::Supervisor;
 pub use real::OperatingSystem;
+pub(crate) use start_job::RestartPauses;
 pub use stepped::while_running;
 pub(crate) use task::Task;
 use task::{AnyOutput, boxed};

@@ -56,6 +56,13 @@ impl Env {
         Task::new(self.launch(&Handle::current(), self.restarting(job, start)))
     }
 
+    /// Runs a job within the caller's task. Returns `None` after a panic; the caller then arranges the
+    /// restart.
+    pub(crate) async fn run_job<T>(&self, job: Job, work: BoxFuture<'_, T>) -> Option<T> {
+        debug_assert!(job.restarts(), "{job:?} needs `start_job`");
+        self.run_once(job, work).await.ok()
+    }
+
     /// Wraps `work`, so that the supervisor learns of its panic or its return.
     pub(super) fn watched(
         &self,
@@ -107,15 +114,15 @@ impl Env {
 }
 
 /// The pauses between the panics of a job and its restarts.
-struct RestartPauses(Backoff);
+pub(crate) struct RestartPauses(Backoff);
 
 impl RestartPauses {
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self(Backoff::new(FIRST_PAUSE, LONGEST_PAUSE))
     }
 
     /// The pause after a run that panicked after `lasted`.
-    fn after_run_of(&mut self, lasted: Duration) -> Duration {
+    pub(crate) fn after_run_of(&mut self, lasted: Duration) -> Duration {
         if lasted >= STABLE_AFTER {
             *self = Self::new();
         }

@@ -21,6 +21,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::consumer::member::Partition;
 use crate::coordinator::room::Room;
 use crate::coordinator::transactions::state::Member;
+use crate::env::Job;
 use crate::log_limit::LogLimit;
 use crate::watch;
 
@@ -209,10 +210,12 @@ impl Shares {
             sequence: &self.sequence,
             first_fetches: &self.first_fetches,
         };
+        let running = self.groups.broker().env().run_job(Job::SharePartition, Box::pin(keeper.run()));
         let reason = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => ResponseError::NotLeaderOrFollower,
-            reason = keeper.run() => reason,
+            // After a panic, the clients' next fetch creates a queue from the stored progress.
+            reason = running => reason.unwrap_or(ResponseError::NotLeaderOrFollower),
         };
         queue.end(&mut queue.lock(), reason);
         remove(&self.queues, &(Arc::clone(&queue.group), queue.view.group), &queue);

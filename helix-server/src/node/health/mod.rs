@@ -77,6 +77,7 @@ struct Sources {
 }
 
 async fn run(sources: Arc<Sources>, knows_time: watch::Sender<bool>) {
+    show_panics(&sources);
     let (received, mut checker) = (Mutex::<Received>::default(), Checker::default());
     let checking = async {
         loop {
@@ -86,6 +87,20 @@ async fn run(sources: Arc<Sources>, knows_time: watch::Sender<bool>) {
         }
     };
     futures_util::future::join(reports::gather(&sources.broker, &received, &knows_time), checking).await;
+}
+
+/// Adds the jobs that have panicked to the last view. If the check itself panics each time, nothing else
+/// would name it, and the other nodes would go on handing leaderships to a node of unknown health.
+fn show_panics(sources: &Sources) {
+    let (node, health) = (sources.broker.node(), sources.broker.health());
+    let Some(finding) = sources.supervisor.finding(node) else { return };
+    let mut view = HealthView::clone(&health.view());
+    view.own.can_take_over = false;
+    for findings in [&mut view.own.findings, &mut view.findings] {
+        findings.retain(|it| it.node != node || !it.is(Condition::JobPanicked));
+        findings.push(finding.clone());
+    }
+    health.publish(view, health.stalls());
 }
 
 #[derive(Default)]

@@ -8,6 +8,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::disks::starts;
+use super::shares::fetching;
 use super::*;
 use crate::job_faults::JobFaults;
 use crate::machine::Ended;
@@ -17,6 +18,8 @@ const TESTED: Place = 0;
 const CONDITIONS_TAG: i32 = 0x485C;
 /// The jobs that have returned once a simulated node is ready.
 const BRIEF: [Job; 4] = [Job::CatchUpCheck, Job::DevAnnouncement, Job::CredentialReload, Job::ConsoleHistory];
+/// The jobs that run only for the clients that need them.
+const ON_DEMAND: [Job; 2] = [Job::PartitionCoordinator, Job::SharePartition];
 /// How often a wait looks at the cluster before it fails.
 const ATTEMPTS: u32 = 600;
 
@@ -82,7 +85,8 @@ async fn panic_conditions(world: &World) -> Vec<Value> {
 
 #[test]
 fn jobs_restart_after_a_panic_and_the_cluster_names_them() {
-    let jobs = Vec::from_iter(Job::ALL.iter().copied().filter(|job| job.restarts()));
+    let jobs =
+        Vec::from_iter(Job::ALL.iter().copied().filter(|job| job.restarts() && !ON_DEMAND.contains(job)));
     block_on(async {
         let (world, faults) = cluster(&jobs).await;
         until_restarted(&faults, &jobs).await;
@@ -108,6 +112,34 @@ fn jobs_restart_after_a_panic_and_the_cluster_names_them() {
         }
         leader(&world).await;
         assert!(world.nodes.connect(TESTED).is_some());
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
+fn a_share_group_gets_its_records_after_panics_in_its_coordinator_and_its_partition() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        fetching(&world, "first", TOPIC).await;
+        let (place, node) = leader(&world).await;
+        for job in ON_DEMAND {
+            world.machines.iter().for_each(|machine| machine.job_faults().inject_panic(job));
+        }
+        sleep(3 * SETTLED).await;
+        assert!(takes_records(&node).await);
+        let (_, held) = fetching(&world, "second", TOPIC).await;
+        assert_eq!(held.first().map(|(offset, _)| *offset), Some(0));
+        sleep(3 * SETTLED).await;
+
+        let has_counted = |place: Place, job: Job| {
+            let line = format!("helix_job_panics_total{{name=\"{}\"}} 1", job.name());
+            world.machines[place].metrics().text_without_survey().contains(&line)
+        };
+        assert!(has_counted(place, Job::SharePartition));
+        let coordinators = Vec::from_iter((0..3).filter(|it| has_counted(*it, Job::PartitionCoordinator)));
+        let has_restarted =
+            |place: &Place| world.machines[*place].job_faults().has_restarted(Job::PartitionCoordinator);
+        assert!(!coordinators.is_empty() && coordinators.iter().all(has_restarted), "{coordinators:?}");
         assert_eq!(world.witness.verdict(), None);
     });
 }

@@ -6,7 +6,7 @@ use crate::clients::share_member::{GROUP_RESOURCE, Member};
 use crate::clients::sharing::{ACCEPT, GROUP};
 
 /// A member, and what its first fetch has got.
-async fn fetching(world: &World, name: &str, topic: &str) -> (Member, Vec<(i64, i16)>) {
+pub(super) async fn fetching(world: &World, name: &str, topic: &str) -> (Member, Vec<(i64, i16)>) {
     loop {
         let mut member = Member::join(&world.nodes, name, topic).await;
         if let Some(held) = member.fetch(&[], 1).await {
