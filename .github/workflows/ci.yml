@@ -27,6 +27,7 @@ jobs:
           - format scripts clippy
           - prerequisites build tests examples models
           - broker all-schedules stored-data chaos planted
+          - s3
           - libraries
           - licences
           - msrv
@@ -36,6 +37,8 @@ jobs:
           # That stage takes the last release from the history; 0 fetches all of it.
           fetch-depth: ${{ matrix.stages == 'libraries' && '0' || '1' }}
           persist-credentials: false
+      - if: matrix.stages == 's3'
+        uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stages }}
 
   # These stages install Debian's packages, and some create namespaces.
@@ -62,4 +65,7 @@ jobs:
           persist-credentials: false
       # The clone belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # Without it, the stage packages skips the image and Compose.
+      - if: matrix.stages == '--changed'
+        uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stages }}

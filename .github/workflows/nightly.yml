@@ -38,6 +38,6 @@ jobs:
           # The upgrade builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - if: matrix.stage == 'chart'
+      - if: matrix.stage == 'chart' || matrix.stage == 'packages' || matrix.stage == 'release'
         uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stage }}

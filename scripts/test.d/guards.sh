@@ -16,12 +16,12 @@ files_in() {
 files_with() { grep -rlE --include '*.rs' "$@"; }
 
 # The formats on disk and between nodes. They are spread over the broker, so this names the parts that have none. Even
-# there, a file counts once it encodes something or asks for the feature level.
+# there, a file counts once it encodes something, has a type that can be decoded, or asks for the feature level.
 guarded_by_upgrade() {
     local without_formats='^helix-server/src/(api|cli|client|commands|console|decoding|ops|pattern|schemas)[/.]'
     files_in helix-{raft,server,wal}/src | grep -vE "$without_formats"
-    files_with 'postcard|versioned|\b(Level|Protocol)::' helix-server/src
-    files_in Cargo.lock scripts/{cluster,upgrade} helix-workload/src/*.rs
+    files_with 'Deserialize|postcard|versioned|\b(Level|Protocol)::' helix-server/src
+    files_in Cargo.{lock,toml} helix-*/Cargo.toml scripts/{cluster,upgrade} helix-workload/src/{*.rs,groups,transactions}
 }
 
 # Only comments with a link, a tag or an example can cause a warning.
