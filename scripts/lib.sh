@@ -172,7 +172,7 @@ build_quick_server() {
     [ -z "${HELIX_SERVER_BIN:-}" ] || { build_server && return; }
     server=$quick_server
     need_server_build
-    announce_build "$server" 7 4000
+    announce_build "$server" 7 4300
     # Incremental state would cost memory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/quick \
         cargo_build --bin helix-server "${without_assertions[@]}" "$optimised_wal"
