@@ -125,8 +125,7 @@ pub(super) fn start(
     let throttle = throttle(parts, &cluster);
     let tier = tier(parts, dirs, founded, &cluster);
     let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
-    let (repairs, snapshot_transfers, log_jobs) =
-        repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
+    let (repairs, transfers, jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
 
@@ -155,7 +154,7 @@ pub(super) fn start(
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
         directory: Arc::clone(&dirs.primary().root),
-        snapshot_transfers: snapshot_transfers.clone(),
+        snapshot_transfers: transfers.clone(),
         founded: Arc::clone(founded),
         throttle: Arc::clone(&throttle),
         moves_due: Arc::clone(&moves_due),
@@ -188,7 +187,7 @@ pub(super) fn start(
         reconciler,
         reclaimers: start_reclaimers(parts, dirs, &metadata_applied),
         suspect_log_keeper: marker.start(parts, disk.state, received_updates, disk.dir_updates),
-        log_jobs: log_jobs.start(parts),
+        log_jobs: jobs.start(parts),
         repairs,
         metadata_applied,
         find_unread,

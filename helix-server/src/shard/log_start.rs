@@ -66,7 +66,7 @@ impl Shard {
         for group in std::mem::take(&mut self.work.refused_starts) {
             if let Some(view) = self.context.partitions.get(group) {
                 self.guarded(group, |shard| {
-                    _ = shard.write_start(group, Default::default(), &view.clean_section())
+                    _ = shard.write_start(group, Default::default(), &view.clean_section());
                 });
             }
         }

@@ -178,7 +178,7 @@ impl Repairs {
                 self.inner.parts.snapshot_transfers.respond(from, id, wanted, permit);
             }
             RepairMessage::Records { id, part } => {
-                self.inner.parts.snapshot_transfers.take(from, id, part, permit)
+                self.inner.parts.snapshot_transfers.take(from, id, part, permit);
             }
         }
     }

@@ -92,7 +92,7 @@ impl CompactionParts {
                     delete_cleaned_segments(
                         self.wal(&new.view),
                         new.change.segments.iter().map(|segment| segment.id),
-                    )
+                    );
                 };
                 found.inspect_err(delete)?.1
             } else {

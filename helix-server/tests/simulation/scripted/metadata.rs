@@ -55,7 +55,8 @@ fn added_partitions_appear_only_with_their_leaders() {
 fn leaderships(world: &World) -> i64 {
     let of_node = |machine: &crate::machine::Machine| {
         let text = machine.metrics().text_without_survey();
-        text.lines().find_map(|line| line.strip_prefix("helix_leaders ")).unwrap().parse::<i64>().unwrap()
+        let value = text.lines().find_map(|line| line.strip_prefix("helix_leaders ")).expect("the metric");
+        value.parse::<i64>().expect("a number")
     };
     world.machines.iter().map(of_node).sum()
 }
