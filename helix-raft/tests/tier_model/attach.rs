@@ -16,10 +16,10 @@ const SOUND: &str = "the partition has only committed records, finds them, and k
 enum Flaw {
     ObjectsCount,
     LastArrivalCounts,
-    DeletionIgnoresDescription,
+    SweepIgnoresDescription,
     WritesBeforeAttach,
     CopyDescribes,
-    CopyDeletes,
+    CopySweeps,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,8 +57,8 @@ impl World {
         self.sent.insert((self.described, list));
     }
 
-    fn delete_objects(&mut self, start: usize, flaw: Option<Flaw>) {
-        if flaw != Some(Flaw::DeletionIgnoresDescription) {
+    fn sweep(&mut self, start: usize, flaw: Option<Flaw>) {
+        if flaw != Some(Flaw::SweepIgnoresDescription) {
             self.stored.1.start = start.max(self.stored.1.start);
         }
         self.objects.retain(|(offset, _)| *offset >= start);
@@ -80,13 +80,10 @@ impl World {
         next.extend(
             (flaw == Some(Flaw::CopyDescribes)).then(|| self.with(|it| it.describe(shorter.clone()))),
         );
-        // The assumption: no description is on its way for a whole interval of object deletion.
+        // The assumption: no description is on its way for a whole interval of the sweep.
         if self.sent.is_empty() {
             next.push(self.with(|it| {
-                it.delete_objects(
-                    if flaw == Some(Flaw::CopyDeletes) { shorter.start } else { list.start },
-                    flaw,
-                )
+                it.sweep(if flaw == Some(Flaw::CopySweeps) { shorter.start } else { list.start }, flaw)
             }));
         }
         next.extend(self.lost.is_none().then(|| self.with(|it| it.lost = it.list.take())));
@@ -165,10 +162,10 @@ fn each_rule_is_needed() {
     for flaw in [
         Flaw::ObjectsCount,
         Flaw::LastArrivalCounts,
-        Flaw::DeletionIgnoresDescription,
+        Flaw::SweepIgnoresDescription,
         Flaw::WritesBeforeAttach,
         Flaw::CopyDescribes,
-        Flaw::CopyDeletes,
+        Flaw::CopySweeps,
     ] {
         assert!(Design(Some(flaw)).checker().spawn_bfs().join().discovery(SOUND).is_some(), "{flaw:?}");
     }

@@ -1,4 +1,4 @@
-//! Checks the rules of tiered topics: uploads, trims and object deletion.
+//! Checks the rules of tiered topics: uploads, trims and the sweep.
 //!
 //! Raft is reduced to its committed log, of which a power failure may lose what no replica has synced. One
 //! partition has two replicas. Left out: deleted topics, compaction, damage and forced elections.
@@ -20,8 +20,8 @@ const READABLE: &str = "each replica reads the right record at every offset from
 enum Flaw {
     ProposalInLaterTerm,
     SnapshotWithoutSegments,
-    DeletionWithoutWait,
-    DeletionAcrossTerms,
+    SweepWithoutWait,
+    SweepAcrossTerms,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,7 +73,7 @@ impl Snapshot {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-enum Deletion {
+enum Sweep {
     #[default]
     Idle,
     /// The first answer, its term, and whether the wait is over.
@@ -91,7 +91,7 @@ struct World {
     /// The first leads. Each has its upload, with the term in which that began.
     replicas: [(Snapshot, Option<(Segment, u8)>); 2],
     store: BTreeSet<Segment>,
-    deletion: Deletion,
+    sweep: Sweep,
     written: u8,
     uploaded: u8,
 }
@@ -168,28 +168,28 @@ impl World {
         }
     }
 
-    fn delete_objects(&mut self, flaw: Option<Flaw>) {
+    fn sweep(&mut self, flaw: Option<Flaw>) {
         let log_start = self.state(0).log_start;
         let below = |all: &BTreeSet<Segment>, log_start| {
             BTreeSet::from_iter(all.iter().filter(|it| it.end() <= log_start).cloned())
         };
-        self.deletion = match std::mem::take(&mut self.deletion) {
-            Deletion::Idle if log_start == 0 => Deletion::Idle,
-            Deletion::Idle => Deletion::Asked(log_start, self.term, flaw == Some(Flaw::DeletionWithoutWait)),
+        self.sweep = match std::mem::take(&mut self.sweep) {
+            Sweep::Idle if log_start == 0 => Sweep::Idle,
+            Sweep::Idle => Sweep::Asked(log_start, self.term, flaw == Some(Flaw::SweepWithoutWait)),
             // The assumption: the log is synced at least once during the wait.
-            Deletion::Asked(first, term, false) => {
+            Sweep::Asked(first, term, false) => {
                 self.synced = self.log.len();
-                Deletion::Asked(first, term, true)
+                Sweep::Asked(first, term, true)
             }
-            Deletion::Asked(first, term, true) => Deletion::Listed(below(&self.store, first), term),
+            Sweep::Asked(first, term, true) => Sweep::Listed(below(&self.store, first), term),
             // In another term, the first log start may have been lost, and the second may not be synced yet.
-            Deletion::Listed(_, term) if term != self.term && flaw != Some(Flaw::DeletionAcrossTerms) => {
-                Deletion::Idle
+            Sweep::Listed(_, term) if term != self.term && flaw != Some(Flaw::SweepAcrossTerms) => {
+                Sweep::Idle
             }
-            Deletion::Listed(listed, _) => Deletion::Deleting(below(&listed, log_start)),
-            Deletion::Deleting(listed) => {
+            Sweep::Listed(listed, _) => Sweep::Deleting(below(&listed, log_start)),
+            Sweep::Deleting(listed) => {
                 self.store.retain(|it| !listed.contains(it));
-                Deletion::Idle
+                Sweep::Idle
             }
         };
     }
@@ -220,7 +220,7 @@ impl Model for Design {
     fn actions(&self, world: &World, next: &mut Vec<World>) {
         world.lead(self.0, next);
         (0..2).for_each(|replica| world.trim(replica, self.0, next));
-        next.push(world.with(|it| it.delete_objects(self.0)));
+        next.push(world.with(|it| it.sweep(self.0)));
         world.fail(next);
     }
 
@@ -235,7 +235,7 @@ impl Model for Design {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(READABLE, |_, world: &World| world.is_readable(0) && world.is_readable(1)),
-            Property::sometimes("a trimmed segment is deleted", |_, world: &World| {
+            Property::sometimes("a trimmed segment is swept", |_, world: &World| {
                 world.replicas[0].0.offset > 0 && world.store.is_empty()
             }),
         ]
@@ -254,8 +254,8 @@ fn each_rule_is_needed() {
     for flaw in [
         Flaw::ProposalInLaterTerm,
         Flaw::SnapshotWithoutSegments,
-        Flaw::DeletionWithoutWait,
-        Flaw::DeletionAcrossTerms,
+        Flaw::SweepWithoutWait,
+        Flaw::SweepAcrossTerms,
     ] {
         assert!(Design(Some(flaw)).checker().spawn_bfs().join().discovery(READABLE).is_some(), "{flaw:?}");
     }
