@@ -40,7 +40,7 @@ pub(super) enum LaterRequest {
     LeadersDigest(ReplicaId, Returns<u64>),
     /// Name the replicas whose log directory is offline or full.
     Impaired(Returns<Impaired>),
-    /// Name those of these offline replicas of this disk that may be copied anew, with the size of each.
+    /// Report which of this disk's listed offline replicas may be copied anew, with the size of each.
     Refill(ReplicaId, Vec<GroupId>, Returns<Vec<(GroupId, u64)>>),
 }
 

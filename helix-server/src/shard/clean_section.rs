@@ -89,7 +89,8 @@ impl Shard {
         }
     }
 
-    /// No reachable node has a damaged entry. If that is because they have compacted it, they have its survivors.
+    /// No reachable node has a damaged entry. If that is because they have compacted it, they have its
+    /// survivors.
     pub(super) fn transfer_over_damage(&self, group: GroupId, index: Index) {
         let is_applied =
             self.replicas.get(group).is_some_and(|it| it.starts_after < index && index <= it.applied());

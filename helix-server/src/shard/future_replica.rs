@@ -28,7 +28,8 @@ pub(crate) fn bare_snapshot(group: GroupId, (index, term, offset): (Index, Term,
 }
 
 impl Shard {
-    /// Closes a replica for the end of its move. Dropping `reply` says that the replica is not ready, and stays open.
+    /// Closes a replica for the end of its move. Dropping `reply` says that the replica is not ready, and
+    /// stays open.
     pub(super) fn close_for_move(
         &mut self,
         view: &Arc<PartitionView>,
