@@ -18,6 +18,10 @@ struct State {
     /// The task in which each job has panicked, until that task has another turn.
     panicked: BTreeMap<Job, Waker>,
     restarted: BTreeSet<Job>,
+    /// This job panics whenever it reads the wall clock.
+    broken: Option<Job>,
+    /// Whether the broken job has begun a turn, and has yet to read the clock.
+    is_clock_doomed: bool,
 }
 
 impl JobFaults {
@@ -26,9 +30,9 @@ impl JobFaults {
         let mut state = self.0.lock();
         if state.doomed.remove(&job) {
             state.panicked.insert(job, waker.clone());
-            // Unlike `panic!`, this bypasses the hook that counts every panic as a violation.
-            std::panic::resume_unwind(Box::new("an injected panic"));
+            unwind();
         }
+        state.is_clock_doomed = state.broken == Some(job);
         // Wakers of the same task have the same data. Another task of the job must not count as a restart.
         if state.panicked.get(&job).is_some_and(|task| task.data() == waker.data()) {
             state.panicked.remove(&job);
@@ -36,6 +40,18 @@ impl JobFaults {
         }
         state.last_tasks.insert(job, waker.clone());
     }
+
+    /// Panics within the turn of a broken job.
+    pub(crate) fn before_clock_reading(&self) {
+        if std::mem::take(&mut self.0.lock().is_clock_doomed) {
+            unwind();
+        }
+    }
+}
+
+/// Unlike `panic!`, this bypasses the hook that counts every panic as a violation.
+fn unwind() -> ! {
+    std::panic::resume_unwind(Box::new("an injected panic"))
 }
 
 #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
@@ -48,6 +64,12 @@ impl JobFaults {
         if let Some(task) = state.last_tasks.remove(&job) {
             task.wake();
         }
+    }
+
+    /// Makes the job panic now, and again in each later run. The first turn of a run must read the wall clock.
+    pub(crate) fn break_job(&self, job: Job) {
+        self.0.lock().broken = Some(job);
+        self.inject_panic(job);
     }
 
     /// Whether the task with the job's last injected panic has run the job again.

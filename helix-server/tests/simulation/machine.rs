@@ -71,6 +71,7 @@ struct Hardware {
     recovery: Mutex<Option<Arc<RecoveryHandler>>>,
     /// What `/metrics` shows while the process runs.
     metrics: Mutex<Weak<Metrics>>,
+    delays: Arc<Delays>,
 }
 
 /// One disk: the data directory, and the log in it.
@@ -119,6 +120,9 @@ impl Platform for Hardware {
     }
 
     fn unix_ms(&self) -> i64 {
+        if let Some(faults) = self.delays.job_faults.get() {
+            faults.before_clock_reading();
+        }
         let passed = self.begun.elapsed().as_millis() as i64;
         let years = self.clock_off_years.load(Ordering::Relaxed);
         EPOCH_MS + passed + years * 365 * 86_400_000 + self.clock_off_ms.load(Ordering::Relaxed)
@@ -266,7 +270,9 @@ impl Machine {
         let mut random = SmallRng::seed_from_u64(seed);
         let boot = BootId(random.random());
         let volume = Mutex::new(Volume::blank(&mut random));
+        let delays = Arc::<Delays>::default();
         let hardware = Hardware {
+            delays: Arc::clone(&delays),
             store: Mutex::default(),
             place,
             network,
@@ -287,7 +293,7 @@ impl Machine {
             witness,
             running: None,
             away: None,
-            delays: Arc::default(),
+            delays,
             sizes,
             starts: 0,
             seed,

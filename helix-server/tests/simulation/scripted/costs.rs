@@ -1,5 +1,5 @@
 //! What a failover, an idle partition and a write cost. The clock is simulated and the work is counted, so the
-//! speed of the machine changes no result.
+//! speed of the machine changes no result. `--nocapture` shows the counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +25,13 @@ async fn cost_of<T>(world: &World, work: impl Future<Output = T>) -> Cost {
     let (started, frames_before, steps_before) = (Instant::now(), world.network.delivered(), disk_steps());
     work.await;
     assert_eq!(world.witness.verdict(), None);
-    Cost {
+    let cost = Cost {
         simulated: started.elapsed(),
         frames: world.network.delivered() - frames_before,
         disk_steps: disk_steps() - steps_before,
-    }
+    };
+    println!("{cost:?}");
+    cost
 }
 
 /// Usually the others see the closed connections, and need no election timeout.

@@ -117,6 +117,25 @@ fn jobs_restart_after_a_panic_and_the_cluster_names_them() {
 }
 
 #[test]
+fn the_cluster_names_a_health_check_that_panics_in_every_run() {
+    block_on(async {
+        let (world, faults) = cluster(&[]).await;
+        faults.break_job(Job::HealthCheck);
+        sleep(10 * SETTLED).await;
+
+        // The runs begin 1, 3 and 7 s after the first panic.
+        let panics = "helix_job_panics_total{name=\"health_check\"} 4";
+        let text = world.machines[TESTED].metrics().text_without_survey();
+        assert!(text.lines().any(|line| line == panics), "{text}");
+        let conditions = panic_conditions(&world).await;
+        let [condition] = &conditions[..] else { panic!("{conditions:?}") };
+        assert!(condition["advice"].as_str().unwrap().contains(": health_check."), "{condition}");
+        leader(&world).await;
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
 fn a_share_group_gets_its_records_after_panics_in_its_coordinator_and_its_partition() {
     block_on(async {
         let world = calm_cluster(0).await;
