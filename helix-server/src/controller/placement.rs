@@ -82,7 +82,66 @@ impl Placer {
             }
             note(&mut topic_load, nodes.into_iter());
         }
-        Some((0..partitions).map(|_| self.place_one(racks, replicas, &mut topic_load)).collect())
+        let mut placed =
+            Vec::from_iter((0..partitions).map(|_| self.place_one(racks, replicas, &mut topic_load)));
+        while self.even_out(racks, &mut placed, &mut topic_load) {}
+        Some(placed)
+    }
+
+    /// Gives followers to brokers that have at least two replicas fewer of the topic. The last leaders often
+    /// fall to brokers that have their share already. Returns whether a replica has moved.
+    fn even_out(
+        &mut self,
+        racks: &LeaderRacks,
+        placed: &mut [Vec<NodeId>],
+        topic_load: &mut BTreeMap<NodeId, BrokerLoad>,
+    ) -> bool {
+        let mut has_moved = false;
+        for nodes in placed {
+            for place in 1..nodes.len() {
+                let Some(to) = self.substitute(racks, nodes, nodes[place], topic_load) else { continue };
+                let from = std::mem::replace(&mut nodes[place], to);
+                topic_load.entry(from).or_default().replicas -= 1;
+                topic_load.entry(to).or_default().replicas += 1;
+                self.candidates
+                    .iter_mut()
+                    .filter(|one| one.node == from)
+                    .for_each(|one| one.load.replicas -= 1);
+                self.candidates
+                    .iter_mut()
+                    .filter(|one| one.node == to)
+                    .for_each(|one| one.load.replicas += 1);
+                has_moved = true;
+            }
+        }
+        has_moved
+    }
+
+    /// A broker that suits a partition as well as `follower`, and has at least two replicas fewer of the topic.
+    fn substitute(
+        &self,
+        racks: &LeaderRacks,
+        nodes: &[NodeId],
+        follower: NodeId,
+        topic_load: &BTreeMap<NodeId, BrokerLoad>,
+    ) -> Option<NodeId> {
+        let count = |node| topic_load.get(&node).map_or(0, |load| load.replicas);
+        let old = self.candidates.iter().find(|one| one.node == follower)?;
+        let most = count(follower).checked_sub(2)?;
+        let standing = |one: &Candidate| (one.is_alive, self.avoided.contains(&one.node));
+        let others_in = |rack: &Option<String>| {
+            let in_rack = self.candidates.iter().filter(|one| one.rack == *rack);
+            in_rack.filter(|one| one.node != follower && nodes.contains(&one.node)).count()
+        };
+        let keeps_racks = |new: &Candidate| {
+            let home = || racks.home(self.candidates.iter().map(|one| one.rack.as_deref()));
+            let leaves_home = || home().is_some_and(|home| old.rack.as_deref() == Some(home));
+            new.rack == old.rack || (others_in(&new.rack) <= others_in(&old.rack) && !leaves_home())
+        };
+        let emptier =
+            self.candidates.iter().filter(|new| count(new.node) <= most && !nodes.contains(&new.node));
+        let suitable = emptier.filter(|new| standing(new) == standing(old) && keeps_racks(new));
+        suitable.min_by_key(|new| (count(new.node), new.load.replicas)).map(|new| new.node)
     }
 
     fn place_one(
@@ -216,6 +275,24 @@ mod tests {
         let mut placer = cluster(&["a", "a", "a", "b"]);
         let placed = placer.place(10, 3, &[]).unwrap();
         assert!(racks(&placer, &placed).iter().all(|racks| racks == "aab"), "both racks must be used");
+    }
+
+    #[test]
+    fn replicas_that_can_be_divided_evenly_are() {
+        let layouts: [&[&str]; 4] = [&["a", "a", "b", "b"], &["a", "b", "c", "d"], &[""; 4], &[""; 6]];
+        for (layout, seed) in layouts.into_iter().flat_map(|layout| (0..50).map(move |seed| (layout, seed))) {
+            for (rounds, replicas) in [(1, 2), (2, 2), (1, 3), (3, 3)] {
+                let mut placer = Placer::new(cluster(layout).candidates, seed);
+                let placed = placer.place(rounds * layout.len() as i32, replicas, &[]).unwrap();
+                let mut loads = BTreeMap::new();
+                placed.iter().for_each(|nodes| note(&mut loads, nodes.iter().copied()));
+                let share =
+                    BrokerLoad { leaders: rounds as usize, replicas: rounds as usize * replicas as usize };
+                assert!(loads.values().all(|load| *load == share), "{layout:?}, seed {seed}: {placed:?}");
+                assert!(placer.candidates.iter().all(|one| one.load == share), "{placer:?}");
+                assert!(racks(&placer, &placed).iter().all(|racks| racks != "aa" && racks != "bb"));
+            }
+        }
     }
 
     #[test]
