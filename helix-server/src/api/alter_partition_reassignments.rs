@@ -12,6 +12,7 @@ use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitio
 use tokio::time::Instant;
 
 use super::context::Context;
+use super::cordons::Cordons;
 use super::errors::ApiError;
 use super::submit_valid::submit_valid;
 use crate::broker::Broker;
@@ -71,9 +72,11 @@ async fn reassign(
         messages += 1;
         if messages > MAX_MESSAGES { ApiError { message: None, ..error } } else { error }
     };
+    let cordons = Cordons::of(&image);
     let mut wanted = Vec::new();
     for topic in &request.topics {
-        let parts = topic.partitions.iter().map(|one| reassignment(&image, &topic.name, one, may_resize));
+        let parts =
+            topic.partitions.iter().map(|one| reassignment(&image, &cordons, &topic.name, one, may_resize));
         wanted.extend(parts.map(|part| part.map_err(&mut limited)));
     }
     let submit = |valid| broker.reassign(reason, valid, Instant::now() + timeout);
@@ -99,6 +102,7 @@ async fn reassign(
 
 fn reassignment(
     image: &ClusterImage,
+    cordons: &Cordons,
     topic: &str,
     wanted: &ReassignablePartition,
     may_resize: bool,
@@ -107,7 +111,8 @@ fn reassignment(
         |what| ApiError::new(ResponseError::UnknownTopicOrPartition, format!("there is no such {what}"));
     let topic = image.topic_named(topic).ok_or_else(|| unknown("topic"))?;
     let number = u32::try_from(wanted.partition_index).map_err(|_| unknown("partition"))?;
-    let now = topic.partitions.get(number as usize).ok_or_else(|| unknown("partition"))?.replicas.len();
+    let partition = topic.partitions.get(number as usize).ok_or_else(|| unknown("partition"))?;
+    let now = partition.replicas.len();
     let (count, brokers) = (wanted.replicas.as_ref().map_or(now, Vec::len), image.brokers().count());
     if count > brokers {
         let message = format!("it names {count} replicas, but the cluster has {brokers} broker(s)");
@@ -117,6 +122,10 @@ fn reassignment(
         let message = format!("it would change the number of replicas from {now} to {count}");
         return Err(ApiError::new(ResponseError::InvalidReplicationFactor, message));
     }
-    let replicas = wanted.replicas.as_ref().map(|all| all.iter().map(|broker| NodeId(broker.0)).collect());
+    let replicas =
+        wanted.replicas.as_ref().map(|all| Vec::from_iter(all.iter().map(|broker| NodeId(broker.0))));
+    let leaving = image.moves().of(partition.group).map_or(&[][..], |one| &one.before);
+    let is_new = |node: &NodeId| partition.replicas.iter().chain(leaving).all(|place| place.node != *node);
+    cordons.check_added(replicas.iter().flatten().copied().filter(is_new))?;
     Ok(Reassignment { topic_id: topic.topic_id, partition: number, replicas, expected: None })
 }

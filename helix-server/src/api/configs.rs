@@ -12,7 +12,7 @@ use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
 use super::schema_rules;
 use super::submit_valid::submit_valid;
-use super::{group_configs, logger_configs, mirrors, names};
+use super::{cordons, group_configs, logger_configs, mirrors, names};
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::config::kind::{ConfigKind, list};
@@ -312,6 +312,7 @@ fn resolve(
         Subject::Broker => {
             let here = changed(&change, altered.here)?;
             check_broker(broker, Altered { here: &here, ..altered }, &change)?;
+            cordons::check_own(broker, altered.here, &here)?;
         }
         Subject::Brokers => {
             let everywhere = changed(&change, altered.everywhere)?;
@@ -319,6 +320,7 @@ fn resolve(
             // not count.
             let here = Overrides::new();
             check_broker(broker, Altered { everywhere: &everywhere, here: &here }, &change)?;
+            cordons::check_shared(image, altered.everywhere, &everywhere)?;
         }
     }
     Ok(change)

@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::context::Context;
+use super::cordons::Cordons;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
 use super::mirrors::{self, ByCopier};
@@ -31,6 +32,7 @@ pub(super) async fn handle(
     let broker = context.broker();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let image = broker.image();
+    let cordons = Cordons::of(&image);
     let by_copier = mirrors::by_copier(context, &request.unknown_tagged_fields);
     let named = occurrences(request.topics.iter().map(|topic| &topic.name));
     // A topic that the request names more than once gets one error.
@@ -38,7 +40,7 @@ pub(super) async fn handle(
         request.topics.iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
     let (topics, mut resolved): (Vec<_>, Vec<_>) = requested
         .map(|(topic, occurrence)| match occurrence {
-            Occurrence::Unique => (topic, resolve(&image, topic, by_copier.clone())),
+            Occurrence::Unique => (topic, resolve(&image, &cordons, topic, by_copier.clone())),
             _ => (topic, Err(duplicate_topic())),
         })
         .unzip();
@@ -81,6 +83,7 @@ fn validate(image: &ClusterImage, changes: Vec<NewPartitions>) -> Vec<Result<Com
 
 fn resolve(
     image: &ClusterImage,
+    cordons: &Cordons,
     topic: &CreatePartitionsTopic,
     by_copier: ByCopier,
 ) -> Result<NewPartitions, ApiError> {
@@ -97,5 +100,9 @@ fn resolve(
         .assignments
         .as_ref()
         .map(|all| all.iter().map(|one| one.broker_ids.iter().map(|b| NodeId(b.0)).collect()).collect());
-    Ok(NewPartitions { topic: Arc::clone(found), total: topic.count, assignments })
+    let wanted = NewPartitions { topic: Arc::clone(found), total: topic.count, assignments };
+    if wanted.added() > 0 {
+        cordons.check_new(wanted.assignments.as_deref(), found.partitions[0].replicas.len())?;
+    }
+    Ok(wanted)
 }

@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::attachments;
 use super::configs::check_length;
 use super::context::Context;
+use super::cordons::Cordons;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
 use super::mirrors::{self, ByCopier};
@@ -47,12 +48,14 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let requested =
         request.topics.into_iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
     let (mut topics, mut resolved, mut names) = (Vec::new(), Vec::new(), HashSet::new());
+    let cordons = Cordons::of(&broker.image());
     for (topic, occurrence) in requested {
         resolved.push(match occurrence {
             Occurrence::Unique => check_mirror(&topic, by_copier.clone())
                 .and_then(|()| attachments::of(broker, &topic, by_copier.clone(), is_alone))
                 .map(|found| history = found)
-                .and_then(|()| resolve(broker, &topic, &mut names)),
+                .and_then(|()| resolve(broker, &topic, &mut names))
+                .and_then(|new| check_cordons(broker, &cordons, &new).map(|()| new)),
             _ => Err(duplicate_topic()),
         });
         topics.push(topic);
@@ -86,6 +89,14 @@ fn check_mirror(topic: &CreatableTopic, by_copier: ByCopier) -> Result<(), ApiEr
     let may_be_mirror = by_copier? && topic.name.as_str() != GROUPS_TOPIC;
     let of_mirrors = topic.configs.iter().find(|config| topic::OF_MIRRORS.contains(&config.name.as_str()));
     of_mirrors.filter(|_| !may_be_mirror).map_or(Ok(()), |config| Err(mirrors::reserved(&config.name)))
+}
+
+/// Tools create topics that may exist, and rely on the error that says so.
+fn check_cordons(broker: &Broker, cordons: &Cordons, topic: &NewTopic) -> Result<(), ApiError> {
+    if broker.image().topic_named(&topic.name).is_some() {
+        return Ok(());
+    }
+    cordons.check_new(topic.assignments.as_deref(), usize::try_from(topic.replication_factor).unwrap_or(0))
 }
 
 fn partitions(topic: &NewTopic) -> usize {

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::audit;
 use super::context::Context;
+use super::cordons::Cordons;
 use super::duplicates::{Occurrence, occurrences};
 use super::mutation_quota::MAX_NEW_PARTITIONS;
 use super::{names, operations, partition_state};
@@ -24,6 +25,7 @@ use crate::config::topic::MIRROR;
 use crate::controller::commands::{BrokerRegistration, CommandError, CommandOutcome};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ops::conditions::STUCK_TAG;
 use crate::ops::mirror_fields::{is_tagged, tagged};
 
@@ -200,10 +202,17 @@ async fn create_missing(
     let missing = |name: &&TopicName| image.topic_named(name).is_none() && names::check(name).is_ok();
     // The others stay unknown until the client asks again.
     let most = MAX_NEW_PARTITIONS.div_ceil(broker.partitions_or_default(-1).max(1) as usize);
-    let missing: Vec<&TopicName> = names.filter(missing).take(most).collect();
+    let mut missing: Vec<&TopicName> = names.filter(missing).take(most).collect();
     if missing.is_empty() {
         return HashMap::new();
     }
+    let replicas = usize::try_from(broker.replication_or_default(-1)).unwrap_or(0);
+    let is_cordoned = Cordons::of(&image).check_new(None, replicas).is_err();
+    // Groups and transactions need their topics, even on a cordoned node.
+    let is_refused =
+        |name: &mut &TopicName| is_cordoned && ![GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&name.as_str());
+    let refused = Vec::from_iter(missing.extract_if(.., is_refused));
+    let refused = refused.into_iter().map(|name| (name.clone(), ResponseError::InvalidReplicationFactor));
     let names: Vec<&str> = missing.iter().map(|name| name.as_str()).collect();
     let outcomes = broker.auto_create(&names).await;
     let errors = missing.into_iter().zip(outcomes).map(|(name, outcome)| {
@@ -219,7 +228,7 @@ async fn create_missing(
         };
         (name.clone(), error)
     });
-    errors.collect()
+    errors.chain(refused).collect()
 }
 
 /// Describes a topic or returns an error: `refused` if creating it failed.

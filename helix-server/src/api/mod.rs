@@ -30,6 +30,7 @@ mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod context;
+mod cordons;
 mod create_acls;
 mod create_partitions;
 mod create_topics;

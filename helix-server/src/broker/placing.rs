@@ -1,4 +1,4 @@
-//! Chooses the replicas of new partitions by racks, liveness, free space and load of the nodes.
+//! Chooses the replicas of new partitions by racks, cordons, health, free space and load of the nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -89,10 +89,11 @@ impl Broker {
             is_alive: self.is_alive(broker.node),
             load: [image.load_of(broker.node), self.parts.chosen.load_of(broker.node)].into_iter().sum(),
         };
-        let staying = image.brokers().filter(|broker| !image.is_draining(broker.node));
+        let staying = image.brokers().filter(|it| !image.is_draining(it.node) && !image.is_cordoned(it.node));
         let mut placer = Placer::new(staying.map(candidate).collect(), self.env().random_u64());
         placer.avoided = full.into_iter().chain(image.intents().dead.iter().copied()).collect();
-        placer.avoided.extend(image.staying_nodes().filter(|node| self.fitness(*node).is_sick()));
+        let is_unfit = |node: &NodeId| self.fitness(*node).is_sick() || image.is_demoted(*node);
+        placer.avoided.extend(image.staying_nodes().filter(is_unfit));
         placer
     }
 

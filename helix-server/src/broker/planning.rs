@@ -16,7 +16,7 @@ use crate::config::leader_racks::LeaderRacks;
 use crate::controller::balance::{self, Balancer};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::moves::{Reason, Reassignment};
-use crate::controller::room::Allotment;
+use crate::controller::room::{Allotment, Room};
 use crate::ids::NodeId;
 
 pub(crate) const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +65,11 @@ impl Broker {
             id: broker.node,
             rack: broker.rack.clone(),
             is_draining: image.is_draining(broker.node),
-            room: disks.rooms.get(&broker.node).copied(),
+            // A cordoned node has room for the moves that are under way, but takes no others.
+            room: disks
+                .rooms
+                .get(&broker.node)
+                .map(|room| if image.is_cordoned(broker.node) { Room::flat(0) } else { *room }),
         });
         let (nodes, staying) = (nodes.collect(), image.staying_nodes().count());
         let mut facts =

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::authorizer::AuthorizerMode;
+use super::cordons;
 use super::kind::list;
 use super::listeners::ListenerConfig;
 use super::properties::{self, BrokerConfig};
@@ -24,7 +25,7 @@ pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(crate) values: Values,
-    /// The values that are never inherited.
+    /// The values that are never inherited, and the node's log directories.
     pub(crate) compared: Values,
     /// What it demands of clients. Releases compare these texts, so they never change.
     pub(crate) guards: BTreeSet<String>,
@@ -74,7 +75,8 @@ impl Declared {
             (is_given || value != get(&defaults, name)).then(|| (name.to_owned(), value))
         });
         let is_compared = |name: &str| shared::all().any(|it| it == (name, Rule::Compared));
-        let (compared, values) = values.partition(|(name, _)| is_compared(name));
+        let (mut compared, values): (Values, Values) = values.partition(|(name, _)| is_compared(name));
+        compared.extend(cordons::declared(config));
         Self { values, compared, guards: Self::guards(config) }
     }
 

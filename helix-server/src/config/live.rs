@@ -298,6 +298,11 @@ impl LiveConfig {
         self.nodes.store(Arc::new(nodes));
     }
 
+    /// What this process tells the other nodes of its settings.
+    pub(crate) const fn declared(&self) -> &Declared {
+        &self.declared
+    }
+
     pub(crate) fn inherited(&self) -> Inherited {
         self.nodes
             .load()

@@ -22,7 +22,7 @@ impl BrokerConfig {
 
     pub(crate) fn is_cordoned(&self, path: &Path) -> bool {
         let is_same = |it: &str| std::path::absolute(it).is_ok_and(|it| it == path);
-        entries(&self.node_options().cordoned_dirs).any(|it| it == "*" || is_same(it))
+        entries(&self.node_options().cordoned_dirs).any(|it| it == super::cordons::ALL || is_same(it))
     }
 
     pub(crate) fn lost_dirs(&self) -> &[u32] {

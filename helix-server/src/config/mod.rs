@@ -11,6 +11,7 @@ pub mod assignment;
 pub mod authorizer;
 pub mod compaction;
 pub(crate) mod connection_limits;
+pub(crate) mod cordons;
 pub mod describe;
 mod dev;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What nodes say of their settings, from level 10 on, and what new ones inherit.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_raft::planted;
@@ -10,12 +11,25 @@ use super::commands::{
 };
 use super::image::ClusterImage;
 use crate::config::agreement::{AllSettings, Declared, Inherited, NodeSettings};
+use crate::config::cordons::{CORDONED, DeclaredDirs};
 use crate::ids::NodeId;
 use crate::ordered::CollectOrdered;
 
 impl ClusterImage {
     pub(crate) fn settings_of(&self, node: NodeId) -> Option<&NodeSettings> {
         self.settings.get(&node)
+    }
+
+    /// The log directories that a node has declared.
+    pub(crate) fn dirs_of(&self, node: NodeId) -> DeclaredDirs<'_> {
+        static NOTHING: BTreeMap<String, String> = BTreeMap::new();
+        DeclaredDirs(self.settings_of(node).map_or(&NOTHING, |settings| &settings.declared.compared))
+    }
+
+    /// Whether `cordoned.log.dirs` has all directories of a node, so that it takes no new replicas.
+    pub(crate) fn is_cordoned(&self, node: NodeId) -> bool {
+        let altered = [Some(node), None].into_iter().find_map(|of| self.broker_configs(of).get(CORDONED));
+        self.dirs_of(node).are_all_cordoned(altered)
     }
 
     /// Whether both images have the same settings of nodes, and the same altered broker configurations.

@@ -25,7 +25,7 @@ fn orders() -> TopicName {
 }
 
 /// Nodes 1, 2 and 3 in the racks a, b and c, once all accept the settings.
-async fn start(settings: &[&str]) -> Vec<Cluster> {
+pub(crate) async fn start(settings: &[&str]) -> Vec<Cluster> {
     let nodes = Node::cluster(&["a", "b", "c"], settings);
     let newest = Some(f64::from(Level::NEWEST.0));
     for node in &nodes {
@@ -35,7 +35,7 @@ async fn start(settings: &[&str]) -> Vec<Cluster> {
     nodes.into_iter().map(|node| Cluster { node }).collect()
 }
 
-async fn end(all: Vec<Cluster>) {
+pub(crate) async fn end(all: Vec<Cluster>) {
     for one in all {
         one.node.end().await;
     }

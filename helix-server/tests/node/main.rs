@@ -12,6 +12,7 @@ mod access_control;
 mod admin;
 mod command_line;
 mod console;
+mod cordons;
 mod kafka_variables;
 mod leader_racks;
 mod log_api;

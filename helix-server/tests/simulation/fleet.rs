@@ -82,8 +82,11 @@ impl Fleet {
                 format!("log.dir.failure.timeout.ms={}", if self.waits_for_dirs { 30_000 } else { 0 }),
             ]
         });
+        // Nodes tell each other their paths, so a relative one would tie a schedule to the working directory.
+        let only_dir = dirs.is_none().then(|| format!("log.dirs={}", dir_path(0)));
         careless
             .chain(rack)
+            .chain(only_dir)
             .chain(dirs.into_iter().flatten())
             .chain(healing)
             .chain(more.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()))
