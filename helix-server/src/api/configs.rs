@@ -308,7 +308,12 @@ fn resolve(
     }
     let altered = broker.altered(image);
     match subject {
-        Subject::Topic(topic) => check_topic(broker, &change, &topic.configs)?,
+        Subject::Topic(topic) => {
+            check_topic(broker, &change, &topic.configs)?;
+            if replace {
+                keep_copied_defaults(broker, topic, &mut change);
+            }
+        }
         Subject::Broker => {
             let here = changed(&change, altered.here)?;
             check_broker(broker, Altered { here: &here, ..altered }, &change)?;
@@ -324,6 +329,16 @@ fn resolve(
         }
     }
     Ok(change)
+}
+
+/// A topic stores some defaults from its creation on. A client that replaces the topic's configuration has
+/// never set those, and expects that they stay in force.
+fn keep_copied_defaults(broker: &Broker, topic: &TopicImage, change: &mut ConfigChange) {
+    for (name, value) in broker.new_topic_configs(&topic.name, BTreeMap::new()) {
+        if topic.configs.get(&name) == Some(&value) {
+            change.values.entry(name).or_insert(ConfigOperation::Set(value));
+        }
+    }
 }
 
 /// Every configuration that the subject can have, with the value in force if it is not set for the subject

@@ -1,12 +1,13 @@
 //! Tests what lowers the traffic between racks: leaders in named racks, and the default for two replicas.
 
 use helix_server::levels::Level;
+use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, FetchRequest, FetchResponse, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse,
-    TopicName,
+    AlterConfigsRequest, AlterConfigsResponse, ApiKey, FetchRequest, FetchResponse, MetadataRequest,
+    MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
 };
 use kafka_protocol::records::Record;
 use serde_json::{Value, json};
@@ -73,6 +74,31 @@ async fn only_new_topics_of_users_get_the_default() {
     one.run("configs set --broker all helix.default.isr.shrink.enable=false").ok();
     let topics = ["created", "automatic", "earlier", "_schemas", "__consumer_offsets"];
     assert_eq!(topics.map(|it| has_setting(&one, it)), [true, true, false, false, false]);
+    one.node.end().await;
+}
+
+#[tokio::test]
+async fn replacing_a_configuration_keeps_what_the_default_gave() {
+    let one = Cluster::start(&[]).await;
+    let replace = async |topic: &'static str| {
+        let retention =
+            AlterableConfig::default().with_name("retention.ms".into()).with_value(Some("5000".into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(2)
+            .with_resource_name(topic.into())
+            .with_configs(vec![retention]);
+        let request = AlterConfigsRequest::default().with_resources(vec![resource]);
+        let response: AlterConfigsResponse =
+            call(&mut one.node.connect().await, ApiKey::AlterConfigs, 2, &request).await;
+        assert_eq!(response.responses[0].error_code, 0);
+        has_setting(&one, topic)
+    };
+    one.run("topics create earlier").ok();
+    one.run(&format!("topics create explicit --config {SHRINK}=true")).ok();
+    assert!(!replace("explicit").await);
+    one.run("configs set --broker all helix.default.isr.shrink.enable=true").ok();
+    one.run("topics create later").ok();
+    assert_eq!([replace("earlier").await, replace("later").await], [false, true]);
     one.node.end().await;
 }
 
