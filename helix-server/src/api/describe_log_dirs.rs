@@ -1,7 +1,9 @@
 //! DescribeLogDirs (key 35): the disk space that this node's replicas use.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::mem::take;
 use std::path::Path;
+use std::sync::Arc;
 
 use helix_raft::GroupId;
 use kafka_protocol::ResponseError;
@@ -14,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use crate::broker::Broker;
-use crate::controller::image::{PartitionImage, TopicImage};
+use crate::controller::image::ClusterImage;
 use crate::entry::ToWal;
 use crate::log_dirs::{Location, LogDir};
 use crate::ops::compaction_report::REPORT_TAG;
@@ -22,6 +24,7 @@ use crate::ops::move_report::DEVICE_TAG;
 use crate::ops::tier_report::{STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
+use crate::partition::view::PartitionView;
 use crate::versioned;
 
 /// What only Helix's commands ask for.
@@ -46,25 +49,14 @@ pub(super) async fn handle(
         let groups = named.flat_map(|topic| &topic.partitions).map(|it| it.group).collect();
         extra.tiers = broker.tier_reports(groups).await;
     }
-    let topics = |dir: &LogDir| {
-        Vec::from_iter(image.topics().filter_map(|topic| {
-            let requested = match &requested {
-                Some(requested) => Some(requested.get(topic.name.as_str())?),
-                None => None,
-            };
-            let partitions = hosted(broker, dir, topic, requested, &extra);
-            (!partitions.is_empty()).then(|| {
-                DescribeLogDirsTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(topic.name.clone())))
-                    .with_partitions(partitions)
-            })
-        }))
-    };
+    let mut topics = by_directory(broker, &image, requested.as_ref(), &extra);
     let device = |dir: &LogDir| {
         wants(DEVICE_TAG).then(|| (DEVICE_TAG, dir.device.to_string().into())).into_iter().collect_map()
     };
     let online = broker.dirs().online().map(|dir| {
-        of_directory(dir, version).with_unknown_tagged_fields(device(dir)).with_topics(topics(dir))
+        of_directory(dir, version)
+            .with_unknown_tagged_fields(device(dir))
+            .with_topics(take(&mut topics[dir.number]))
     });
     let offline = broker
         .dirs()
@@ -111,64 +103,75 @@ fn requested_partitions(topics: &[DescribableLogDirTopic]) -> HashMap<&str, Hash
     requested
 }
 
-/// Describes the replicas that a directory has of the requested partitions, or of all.
-fn hosted(
+/// Describes the replicas of the requested partitions, or of all, by the numbers of their directories.
+fn by_directory(
     broker: &Broker,
-    dir: &LogDir,
-    topic: &TopicImage,
-    requested: Option<&HashSet<i32>>,
+    image: &ClusterImage,
+    requested: Option<&HashMap<&str, HashSet<i32>>>,
     extra: &Extra,
-) -> Vec<DescribeLogDirsPartition> {
-    let numbered = topic.partitions.iter().zip(0i32..);
-    let matching =
-        numbered.filter(|(_, number)| requested.is_none_or(|requested| requested.contains(number)));
-    matching.filter_map(|(partition, number)| describe(broker, dir, partition, number, extra)).collect()
+) -> Vec<Vec<DescribeLogDirsTopic>> {
+    let mut all = vec![Vec::new(); broker.dirs().all().len()];
+    for topic in image.topics() {
+        let numbers = match requested.map(|requested| requested.get(topic.name.as_str())) {
+            Some(None) => continue,
+            numbers => numbers.flatten(),
+        };
+        let mut partitions = vec![Vec::new(); all.len()];
+        for (partition, number) in topic.partitions.iter().zip(0..) {
+            if numbers.is_none_or(|numbers| numbers.contains(&number)) {
+                for (dir, copy) in copies(broker, partition.group, extra).into_iter().flatten() {
+                    partitions[dir].push(copy.with_partition_index(number));
+                }
+            }
+        }
+        for (topics, partitions) in all.iter_mut().zip(partitions).filter(|(_, found)| !found.is_empty()) {
+            let name = TopicName(StrBytes::from_string(topic.name.clone()));
+            topics.push(DescribeLogDirsTopic::default().with_name(name).with_partitions(partitions));
+        }
+    }
+    all
 }
 
-fn describe(
-    broker: &Broker,
-    dir: &LogDir,
-    partition: &PartitionImage,
-    number: i32,
-    extra: &Extra,
-) -> Option<DescribeLogDirsPartition> {
-    let is_future = broker.dirs().future_of(partition.group) == Some(dir.id);
-    let view = broker.partition(partition.group);
-    if view.as_ref().is_none_or(|it| it.dir() != dir.number) {
-        // A replica is closed for a moment at the end of its move.
-        let is_closed = broker.dirs().locate(partition.group) == Location::Online(dir.number)
-            && dir.has_entries(partition.group)
-            && !broker.dirs().is_single();
-        (is_future || is_closed).then(|| broker.hosted().find(partition.group).map(drop))??;
-        let (bytes, end) =
-            dir.wal.bounds(partition.group.to_wal()).map_or((0, 0), |it| (it.bytes, it.next_offset.0));
-        let copy =
-            DescribeLogDirsPartition::default().with_partition_index(number).with_is_future_key(is_future);
-        return Some(
-            copy.with_partition_size(bytes as i64)
-                .with_offset_lag(view.map_or(0, |it| (it.log_end() - end as i64).max(0))),
-        );
+/// The current and the future replica of a partition, each with the number of its directory. One look decides
+/// both, because a move may end at any moment.
+fn copies(broker: &Broker, group: GroupId, extra: &Extra) -> [Option<(usize, DescribeLogDirsPartition)>; 2] {
+    let (dirs, view) = (broker.dirs(), broker.partition(group));
+    if dirs.is_single() || broker.hosted().find(group).is_none() {
+        return [view.map(|view| (view.dir(), describe(broker, &view, extra))), None];
     }
-    let view = view?;
-    let bytes = stored_bytes(broker.wal(&view), &view).unwrap_or(0);
-    let trimmed = if extra.whole_size { trimmed_end(broker.wal(&view), &view) } else { 0 };
-    let bytes = bytes + view.segments().bytes_up_to(trimmed);
+    let current = match (&view, dirs.locate(group)) {
+        (Some(view), _) => Some((view.dir(), describe(broker, view, extra))),
+        // A replica is closed for a moment at the end of its move.
+        (None, Location::Online(dir)) => Some((dir, describe_files(&dirs.all()[dir], group, None))),
+        (None, _) => None,
+    };
+    let is_elsewhere = |dir: &&Arc<LogDir>| current.as_ref().is_none_or(|(number, _)| *number != dir.number);
+    let future = dirs.future_of(group).and_then(|id| dirs.with_id(id)).filter(is_elsewhere);
+    let future =
+        future.map(|dir| (dir.number, describe_files(dir, group, view.as_deref()).with_is_future_key(true)));
+    [current, future]
+}
+
+/// Describes a copy that doesn't serve. Its lag is that behind the `serving` one.
+fn describe_files(dir: &LogDir, group: GroupId, serving: Option<&PartitionView>) -> DescribeLogDirsPartition {
+    let (bytes, end) = dir.wal.bounds(group.to_wal()).map_or((0, 0), |it| (it.bytes, it.next_offset.0));
+    DescribeLogDirsPartition::default()
+        .with_partition_size(bytes as i64)
+        .with_offset_lag(serving.map_or(0, |it| (it.log_end() - end as i64).max(0)))
+}
+
+fn describe(broker: &Broker, view: &Arc<PartitionView>, extra: &Extra) -> DescribeLogDirsPartition {
+    let wal = broker.wal(view);
+    let trimmed = if extra.whole_size { trimmed_end(wal, view) } else { 0 };
+    let bytes = stored_bytes(wal, view).unwrap_or(0) + view.segments().bytes_up_to(trimmed);
     let tier = extra.tiers.get(&view.group).and_then(|report| serde_json::to_vec(report).ok());
-    let report =
-        extra.compaction.then(|| dirt::report(broker.wal(&view), &view, broker.image().levels().helix()));
+    let report = extra.compaction.then(|| dirt::report(wal, view, broker.image().levels().helix()));
     let report = report.flatten().and_then(|report| serde_json::to_vec(&report).ok());
-    Some(
-        DescribeLogDirsPartition::default()
-            .with_unknown_tagged_fields(
-                [(REPORT_TAG, report), (TIER_TAG, tier)]
-                    .into_iter()
-                    .filter_map(|(tag, json)| Some((tag, json?.into())))
-                    .collect_map(),
-            )
-            .with_partition_index(number)
-            .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
-            .with_offset_lag((view.high_watermark() - view.log_end()).max(0)),
-    )
+    let fields = [(REPORT_TAG, report), (TIER_TAG, tier)].into_iter();
+    DescribeLogDirsPartition::default()
+        .with_unknown_tagged_fields(fields.filter_map(|(tag, json)| Some((tag, json?.into()))).collect_map())
+        .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
+        .with_offset_lag((view.high_watermark() - view.log_end()).max(0))
 }
 
 #[cfg(test)]

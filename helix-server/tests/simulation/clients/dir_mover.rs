@@ -1,5 +1,6 @@
 //! An administrator that moves replicas between the log directories of their nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use helix_server::watch;
@@ -32,6 +33,13 @@ pub(crate) async fn describe(node: &Connection) -> Option<Vec<Placed>> {
                     .map(|it| (named(it.partition_index), dir.log_dir.to_string(), it.is_future_key)),
             );
         }
+    }
+    let mut current = BTreeSet::new();
+    for (partition, ..) in all.iter().filter(|(_, _, is_future)| !is_future) {
+        assert!(
+            current.insert((&partition.topic, partition.number)),
+            "{partition:?} is listed twice: {all:?}"
+        );
     }
     Some(all)
 }

@@ -192,6 +192,26 @@ fn a_move_takes_uncommitted_entries_and_survives_a_power_loss() {
 }
 
 #[test]
+fn an_empty_replica_is_listed_throughout_its_move() {
+    block_on(async {
+        let (world, place) = cluster(false).await;
+        let empty = Partition { topic: "empty".to_owned(), number: 0 };
+        admin::create(&world.nodes, &Ledger::new(world.witness.clone()), &empty.topic, 1, 3).await;
+        sleep(SETTLED).await;
+        put(&world, place, &empty, 0).await;
+        world.machines[place].set_slow_disk(20);
+        ask(&world, place, &empty, 1).await;
+        let moved = async {
+            while dir_of(&world, place, &empty).await.expect("it is listed") != dir_path(1) {
+                sleep(SETTLED / 1000).await;
+            }
+        };
+        timeout(20 * SETTLED, moved).await.expect("it moves");
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
 fn replicas_leave_a_disk_that_fills_up() {
     block_on(async {
         let (world, place) = cluster(false).await;
