@@ -55,6 +55,8 @@ pub(crate) enum DirChange {
     Marked(DirId, u64),
     Failed(DirId),
     ClosedEmpty(DirId),
+    /// Changes nothing, but has the file written. That shows that its disk has room for a change.
+    Probe,
 }
 
 impl Directories {
@@ -72,6 +74,7 @@ impl Directories {
             DirChange::Marked(id, mark) => _ = self.secondary.entry(id).and_modify(|it| it.mark = mark),
             DirChange::Failed(id) => _ = self.secondary.entry(id).and_modify(|it| it.has_failed = true),
             DirChange::ClosedEmpty(id) => _ = self.secondary.entry(id).and_modify(|it| it.is_empty = true),
+            DirChange::Probe => {}
         }
     }
 

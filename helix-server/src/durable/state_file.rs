@@ -192,6 +192,9 @@ impl StateFile {
             DirChange::Emptied(group, _) if !helix_raft::planted("emptied-is-sound") => Some(*group),
             _ => None,
         });
+        if changes.contains(&DirChange::Probe) {
+            write(&*self.disk, &self.state, &self.directories)?;
+        }
         let apply = |all: &mut Directories| changes.iter().for_each(|change| all.apply(*change));
         change_directories(
             &*self.disk,

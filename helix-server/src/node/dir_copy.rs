@@ -13,6 +13,7 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
+use crate::durable::directories::DirChange;
 use crate::entry::{EntryTag, ToRaft, ToWal};
 use crate::log_dirs::LogDir;
 use crate::partition::clean_section::{CleanedSegment, CleanedSegmentId};
@@ -78,6 +79,7 @@ impl DirCopy<'_> {
     }
 
     async fn catch_up_and_close(&mut self) -> Result<ClosedReplica, CopyError> {
+        let mut is_probed = false;
         loop {
             for segment in &self.view.clean_section().segments.clone() {
                 if !self.segments.contains_key(&segment.id) {
@@ -94,6 +96,14 @@ impl DirCopy<'_> {
             self.target.sync().await?;
             self.pace(0).await?;
             if round_bytes > 8 * PART.max_bytes {
+                is_probed = false;
+                continue;
+            }
+            // A closed replica waits for the state file, which a full primary directory doesn't take. The wait
+            // for the probe may be long, so another round follows it.
+            if !is_probed {
+                self.broker.dirs().record(DirChange::Probe).await.map_err(|_| CopyError::Overtaken)?;
+                is_probed = true;
                 continue;
             }
             let ((reply, closed), view) = (oneshot::channel(), Arc::clone(&self.view));
