@@ -95,9 +95,8 @@ impl LoadGauge {
         let _or_no_room = self.dirs.measure(self.dirs.primary(), &config);
         let me = image.broker(self.node).map(|it| it.replica);
         let arriving = image.moves().iter().filter(|(_, one)| me.is_some_and(|me| one.adds(me)));
-        let room = self
-            .dirs
-            .room(&config, arriving.filter_map(|(group, _)| Some(self.partitions.get(group)?.dir())));
+        let room =
+            self.dirs.room(&config, arriving.map(|(group, _)| Some(self.partitions.get(group)?.dir())));
         let is_moving = |group: &GroupId| image.moves().of(*group).is_some();
         sizes.retain(|(group, _)| detail == Detail::Sizes || is_moving(group));
         sizes.sort_unstable_by_key(|(group, bytes)| (u64::MAX - bytes, *group));

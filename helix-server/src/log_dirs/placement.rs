@@ -61,16 +61,15 @@ impl LogDirs {
         self.online().filter(|dir| !config.is_cordoned(&dir.path))
     }
 
-    /// What the node takes from others: the least room among the directories that a new replica may get, and
-    /// those that are `receiving` one.
-    pub(crate) fn room(&self, config: &BrokerConfig, receiving: impl Iterator<Item = usize>) -> Room {
+    /// What the node takes from others: the least room among the directories of the `arriving` replicas. If
+    /// there are none, or one has no directory yet, any directory that a new replica may get counts.
+    pub(crate) fn room(&self, config: &BrokerConfig, arriving: impl Iterator<Item = Option<usize>>) -> Room {
         let (rooms, most_bytes) =
             (self.uncordoned(config).map(|dir| dir.usage().room), self.most_room_bytes(config));
         let none = Room { step_bytes: config.wal_segment_bytes, ..Room::default() };
         let next = rooms.min_by_key(|it| (crowding(*it, most_bytes), it.for_moves)).unwrap_or(none);
-        receiving
-            .map(|dir| self.open[dir].usage().room)
-            .fold(next, |one, other| std::cmp::min_by_key(one, other, |it| it.for_moves))
+        let rooms = arriving.map(|dir| dir.map_or(next, |dir| self.open[dir].usage().room));
+        rooms.min_by_key(|room| room.for_moves).unwrap_or(next)
     }
 
     fn most_room_bytes(&self, config: &BrokerConfig) -> u64 {
