@@ -8,6 +8,10 @@ use crate::options::{SpaceClass, WalOptions};
 use crate::segment_pool::SegmentPool;
 use crate::stats::Counter;
 
+/// With fewer free inodes, the log takes only critical records. The rest is for freeing space, and for the
+/// small files that are replaced beside the log.
+const LEAST_INODES: u64 = 16;
+
 /// Counters that the writer and the housekeeper keep up to date.
 #[derive(Default)]
 pub(crate) struct Space {
@@ -19,6 +23,8 @@ pub(crate) struct Space {
     pub(crate) queued_bytes: Counter,
     /// The last attempt to prepare a segment failed because too many files were open.
     pub(crate) out_of_files: AtomicBool,
+    /// The file system had too few inodes when last asked.
+    pub(crate) out_of_inodes: AtomicBool,
     /// The files of the log reserve nothing: every write may need free space.
     copies_on_write: AtomicBool,
 }
@@ -30,6 +36,11 @@ impl Space {
         if let Ok(free_bytes) = disk.free_bytes() {
             self.free_bytes.set(free_bytes);
         }
+        self.note_inodes(disk.free_inodes());
+    }
+
+    pub(crate) fn note_inodes(&self, free_inodes: Option<u64>) {
+        self.out_of_inodes.store(free_inodes.is_some_and(|free| free < LEAST_INODES), Ordering::Relaxed);
     }
 
     pub(crate) fn check(
@@ -56,7 +67,8 @@ impl Space {
             SpaceClass::Normal => reserve_bytes,
             SpaceClass::Critical => 0,
         };
-        let available = total.saturating_sub(reserve);
+        let lacks_inodes = matches!(class, SpaceClass::Normal) && self.out_of_inodes.load(Ordering::Relaxed);
+        let available = if lacks_inodes { 0 } else { total.saturating_sub(reserve) };
         if requested <= available {
             return Ok(());
         }
@@ -82,6 +94,19 @@ mod tests {
         let options = WalOptions { segment_bytes: 100, reserve_bytes, ..WalOptions::default() };
         let spares = (0..spares).map(|id| SpareFile { id: SegmentId(id), bytes: 100, durable: true });
         space.check(bytes, class, &SegmentPool::new(&options, spares.collect()), &options)
+    }
+
+    #[test]
+    fn the_last_inodes_are_for_critical_records() {
+        let space = Space::default();
+        space.free_bytes.set(1000);
+        for (free_inodes, takes_all) in
+            [(Some(LEAST_INODES), true), (Some(LEAST_INODES - 1), false), (None, true)]
+        {
+            space.note_inodes(free_inodes);
+            assert_eq!(check(&space, 1, SpaceClass::Normal, 0, 0).is_ok(), takes_all, "{free_inodes:?}");
+            check(&space, 1, SpaceClass::Critical, 0, 0).unwrap();
+        }
     }
 
     #[test]

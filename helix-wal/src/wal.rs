@@ -197,7 +197,21 @@ impl Wal {
         let (disk, space) = (&self.shared().disk, &self.shared().space);
         let free_bytes = disk.free_bytes()?;
         space.free_bytes.set(free_bytes);
+        space.note_inodes(disk.free_inodes());
         Ok(DiskSpace { total_bytes: disk.total_bytes()?, free_bytes })
+    }
+
+    /// Like [`Self::disk_space`], but without the blocks that are reserved for root. Shares of this size are
+    /// those of `df`.
+    pub fn usable_space(&self) -> std::io::Result<DiskSpace> {
+        let (space, reserved_bytes) = (self.disk_space()?, self.shared().disk.reserved_bytes()?);
+        Ok(DiskSpace { total_bytes: space.total_bytes.saturating_sub(reserved_bytes), ..space })
+    }
+
+    /// Whether the log refuses normal records because its file system has hardly any inodes left.
+    #[must_use]
+    pub fn is_out_of_inodes(&self) -> bool {
+        self.shared().space.out_of_inodes.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// From now on lists the segments in `file`, which must be outside the log's directory.

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use helix_raft::GroupId;
+use helix_wal::DiskSpace;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -18,9 +19,9 @@ use super::context::Context;
 use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::entry::ToWal;
-use crate::log_dirs::{Location, LogDir};
+use crate::log_dirs::{Location, LogDir, Usage};
 use crate::ops::compaction_report::REPORT_TAG;
-use crate::ops::move_report::DEVICE_TAG;
+use crate::ops::move_report::{DEVICE_TAG, USABLE_SIZE_TAG};
 use crate::ops::tier_report::{STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
@@ -54,7 +55,7 @@ pub(super) async fn handle(
         wants(DEVICE_TAG).then(|| (DEVICE_TAG, dir.device.to_string().into())).into_iter().collect_map()
     };
     let online = broker.dirs().online().map(|dir| {
-        of_directory(dir, version)
+        of_directory(dir, version, wants(USABLE_SIZE_TAG))
             .with_unknown_tagged_fields(device(dir))
             .with_topics(take(&mut topics[dir.number]))
     });
@@ -74,13 +75,18 @@ fn named(path: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(path.display().to_string()))
 }
 
-fn of_directory(dir: &LogDir, version: i16) -> DescribeLogDirsResult {
+fn of_directory(dir: &LogDir, version: i16, only_usable: bool) -> DescribeLogDirsResult {
     let signed = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
-    // The node must outlive a hang of the others.
-    let space = if dir.is_primary() {
-        dir.wal.disk_space()
-    } else {
-        dir.usage().space.ok_or(std::io::ErrorKind::Other.into())
+    let space = match (dir.is_primary(), only_usable) {
+        (true, true) => dir.wal.usable_space(),
+        (true, false) => dir.wal.disk_space(),
+        // The node must outlive a hang of a secondary directory.
+        (false, _) => {
+            let Usage { space, raw_bytes, .. } = dir.usage();
+            let sized =
+                |space| if only_usable { space } else { DiskSpace { total_bytes: raw_bytes, ..space } };
+            space.map(sized).ok_or(std::io::ErrorKind::Other.into())
+        }
     };
     match space {
         Ok(space) if version >= 4 => named(&dir.path)

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::viewer::Viewer;
 use crate::ids::NodeId;
+use crate::ops::move_report::USABLE_SIZE_TAG;
 
 const VERSION: i16 = 4;
 /// How long other nodes may take to respond. The page shows the rest without them.
@@ -29,7 +30,9 @@ pub(super) struct LogDirRow {
 /// Empty if the node doesn't tell.
 pub(super) async fn of(viewer: &Viewer, node: NodeId) -> Vec<LogDirRow> {
     // An empty list of topics leaves only the disks themselves.
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(USABLE_SIZE_TAG, Default::default());
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, viewer.call_on(node, VERSION, &request)).await;
     let rows = response.into_iter().flatten().flat_map(|it| it.results).map(|dir| {
         let sizes = dir

@@ -81,6 +81,14 @@ impl Disk for Metered<dyn Disk> {
         self.inner.total_bytes()
     }
 
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        self.inner.reserved_bytes()
+    }
+
+    fn free_inodes(&self) -> Option<u64> {
+        self.inner.free_inodes()
+    }
+
     fn lock(&self, name: &str) -> io::Result<DiskLock> {
         self.inner.lock(name)
     }

@@ -27,7 +27,10 @@ pub(crate) struct Pending {
 /// The last look at its file system.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Usage {
+    /// The space as `df` counts it.
     pub(crate) space: Option<DiskSpace>,
+    /// The size of the file system with the blocks that are reserved for root.
+    pub(crate) raw_bytes: u64,
     pub(crate) room: Room,
     /// The directory refuses records.
     pub(crate) is_full: bool,

@@ -13,7 +13,7 @@ use helix_wal::{AppendError, Durability, Record, Wal, WalStats};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::dir::LogDir;
+pub(crate) use self::dir::{LogDir, Usage};
 use crate::durable::directories::{DirChange, DirId, Directories};
 use crate::durable::directory_match::Offline;
 use crate::entry::ToWal;

@@ -37,12 +37,15 @@ impl Counts {
 impl LogDirs {
     /// Asks the file system of a directory, whose space all WALs on it share.
     pub(crate) fn measure(&self, dir: &LogDir, config: &BrokerConfig) -> std::io::Result<DiskSpace> {
-        let (space, sharing) = (dir.wal.disk_space(), self.online().filter(|it| it.device == dir.device));
+        let space = dir.wal.usable_space();
+        let reserved_bytes = dir.root.reserved_bytes().unwrap_or(0);
+        let sharing = self.online().filter(|it| it.device == dir.device);
         let (count, log_bytes) =
             (sharing.clone().count() as u64, sharing.map(|it| it.wal.stats().disk_bytes).sum());
         let mut usage = dir.usage.lock();
         usage.space = space.as_ref().ok().copied();
-        let free_bytes = usage.space.map_or(0, |it| it.free_bytes);
+        usage.raw_bytes = usage.space.map_or(0, |it| it.total_bytes.saturating_add(reserved_bytes));
+        let free_bytes = usage.space.filter(|_| !dir.wal.is_out_of_inodes()).map_or(0, |it| it.free_bytes);
         usage.room = Room::of(
             log_bytes,
             free_bytes,

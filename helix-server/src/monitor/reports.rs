@@ -98,7 +98,7 @@ fn remote(broker: &Broker, replicas: &[ReplicaUse]) -> Vec<(GroupId, RemoteUse)>
 fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
     let (mut space, log) = (helix_wal::DiskSpace::default(), broker.dirs().stats());
     for dir in broker.dirs().online().map(|dir| (dir.device, dir)).collect_map().into_values() {
-        let more = dir.wal.disk_space().ok()?;
+        let more = dir.wal.usable_space().ok()?;
         space.total_bytes += more.total_bytes;
         space.free_bytes += more.free_bytes;
     }

@@ -41,6 +41,8 @@ pub(super) enum Trouble {
     Full { space: DiskSpace, reserve_bytes: u64, segment_bytes: u64 },
     /// The node refuses records because it can't open another file.
     TooManyOpenFiles,
+    /// The node refuses records because the file system takes hardly any more files.
+    OutOfInodes,
     /// The file system doesn't report its free space.
     Unknown(String),
 }
@@ -62,6 +64,10 @@ impl std::fmt::Display for Trouble {
             Self::TooManyOpenFiles => f.write_str(
                 "records are refused because no other file can be opened on the disk; raise the limit of open \
                  files (ulimit -n)",
+            ),
+            Self::OutOfInodes => f.write_str(
+                "the disk has hardly any inodes left, and records are refused; delete small files of other \
+                 programs on it (see df -i), or enlarge it",
             ),
             Self::Unknown(reason) => write!(f, "the file system doesn't report its free space: {reason}"),
         }
@@ -132,8 +138,10 @@ async fn keep_checking(
     latest: &Mutex<DiskReport>,
 ) {
     let publish = |now: DiskReport| {
-        dir.usage.lock().is_full =
-            matches!(now.trouble, Some(Trouble::Full { .. } | Trouble::TooManyOpenFiles));
+        dir.usage.lock().is_full = matches!(
+            now.trouble,
+            Some(Trouble::Full { .. } | Trouble::TooManyOpenFiles | Trouble::OutOfInodes)
+        );
         let before = std::mem::replace(&mut *latest.lock(), now.clone());
         log_change(&dir.path.to_string_lossy(), &before, &now);
     };
@@ -168,7 +176,11 @@ async fn check(dirs: &Arc<LogDirs>, dir: &Arc<LogDir>, config: &LiveConfig) -> D
         Err(error) => Err(error.to_string()),
     };
     let config = config.get();
-    DiskReport { diverged_file, ..report(space, refusal(&dir.wal, &config), config.wal_segment_bytes) }
+    let mut found = report(space, refusal(&dir.wal, &config), config.wal_segment_bytes);
+    if found.space.is_some() && dir.wal.is_out_of_inodes() {
+        found.trouble = Some(Trouble::OutOfInodes);
+    }
+    DiskReport { diverged_file, ..found }
 }
 
 fn refusal(wal: &Wal, config: &BrokerConfig) -> Option<OutOfSpace> {

@@ -13,6 +13,8 @@ pub(crate) const WARNINGS_TAG: i32 = 0x4859;
 pub(crate) const ORIGIN_TAG: i32 = 0x485A;
 /// In DescribeLogDirs: a value that is equal for the directories of one file system.
 pub(crate) const DEVICE_TAG: i32 = 0x485F;
+/// In DescribeLogDirs: asks for sizes without the blocks that are reserved for root, which Kafka includes.
+pub(crate) const USABLE_SIZE_TAG: i32 = 0x4861;
 
 /// What an AlterPartitionReassignments request of Helix's commands is for, in the field [`MOVES_TAG`].
 #[derive(Debug, Serialize, Deserialize)]

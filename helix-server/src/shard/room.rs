@@ -28,8 +28,8 @@ impl Shard {
     pub(super) fn has_room_for(&self, message: &Message<Command>) -> bool {
         let MessageBody::Append(append) = &message.body else { return true };
         let reserve_bytes = self.context.config.started().broker.disk_reserve_bytes;
-        let has =
-            |bytes| self.context.dir(message.group).wal.check_space(bytes, SpaceClass::Critical).is_ok();
+        let wal = &self.context.dir(message.group).wal;
+        let has = |bytes| !wal.is_out_of_inodes() && wal.check_space(bytes, SpaceClass::Critical).is_ok();
         if has(reserve_bytes / 2) || !append.entries.iter().any(has_records) {
             return true;
         }

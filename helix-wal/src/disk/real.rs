@@ -130,6 +130,16 @@ impl Disk for RealDisk {
         Ok(numbers.f_blocks.saturating_mul(numbers.f_frsize))
     }
 
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        let numbers = rustix::fs::fstatvfs(&self.directory)?;
+        Ok(numbers.f_bfree.saturating_sub(numbers.f_bavail).saturating_mul(numbers.f_frsize))
+    }
+
+    fn free_inodes(&self) -> Option<u64> {
+        let numbers = rustix::fs::fstatvfs(&self.directory).ok()?;
+        (numbers.f_files > 0).then_some(numbers.f_favail)
+    }
+
     fn lock(&self, name: &str) -> io::Result<DiskLock> {
         let path = self.root.join(name);
         let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();

@@ -40,6 +40,17 @@ pub trait Disk: Send + Sync + 'static {
     /// Total size in bytes.
     fn total_bytes(&self) -> io::Result<u64>;
 
+    /// The free bytes that only root may use. [`Self::total_bytes`] includes them, but `df` leaves them out of
+    /// its share.
+    fn reserved_bytes(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    /// How many more files the file system takes. `None` if it has no fixed number, or doesn't tell.
+    fn free_inodes(&self) -> Option<u64> {
+        None
+    }
+
     /// Takes an exclusive lock on the file `name`, which is created if missing. Fails with
     /// [`io::ErrorKind::WouldBlock`] if the lock is held.
     fn lock(&self, name: &str) -> io::Result<DiskLock>;

@@ -82,7 +82,8 @@ fn space(existing: &Path, broker: &BrokerConfig) -> Finding {
         Ok(about) => {
             let blocks = |blocks: u64| blocks.saturating_mul(about.f_frsize);
             let needed = broker.disk_reserve_bytes.saturating_add(broker.wal_segment_bytes);
-            judge_space(blocks(about.f_bavail), blocks(about.f_blocks), needed)
+            let reserved = about.f_bfree.saturating_sub(about.f_bavail);
+            judge_space(blocks(about.f_bavail), blocks(about.f_blocks.saturating_sub(reserved)), needed)
         }
         Err(error) => Finding::problem("disk space", format!("unknown: {error}"), "check the disk"),
     }
