@@ -23,13 +23,16 @@ pub(super) struct Evidence {
     pub(super) me: FoundingMember,
     /// `--cluster-id`.
     pub(super) wanted: Option<ClusterId>,
+    /// `--join`.
+    pub(super) only_joins: bool,
     /// The other nodes of `--peers`.
     pub(super) listed: Vec<(NodeId, Listed)>,
 }
 
 impl Evidence {
+    /// `knows_listed` says whether the cluster has all nodes of `--peers` at their addresses, if that is known.
     /// The error says what the node waits for.
-    pub(super) fn confirm(&self, record: &FoundedCluster) -> Result<(), String> {
+    pub(super) fn confirm(&self, record: &FoundedCluster, knows_listed: Option<bool>) -> Result<(), String> {
         let cluster = record.cluster;
         match self.wanted {
             Some(wanted) if wanted != cluster => {
@@ -54,16 +57,19 @@ impl Evidence {
                 }
                 first == cluster && self.listed.iter().all(|(_, listed)| *listed != Listed::Untried)
             }
-            // All founders have lost their disks, and nodes that joined later have the data.
+            // All founders have lost their disks, and nodes that joined later have the data. Or this machine
+            // has gone to a new cluster, and the old one is still looking for it.
             None => {
                 record.replica_of(self.me.node).is_some()
+                    && (self.only_joins || knows_listed == Some(true))
                     && self.listed.iter().all(|(_, listed)| *listed == Listed::Blank)
             }
         };
         is_confirmed.then_some(()).ok_or_else(|| {
             format!(
                 "cluster {cluster} invites this node, but no node of --peers has confirmed it yet: start them, or \
-                 name the right cluster with --cluster-id"
+                 name the right cluster with --cluster-id. If this machine has left that cluster, decommission node {} there",
+                self.me.node
             )
         })
     }
@@ -86,8 +92,31 @@ fn a_blank_node_joins_only_the_cluster_of_its_peers() {
         (3, Some(ours), [Silent, Member(other)], true),
         (3, Some(other), [Member(ours), Member(ours)], false),
     ] {
-        let evidence = Evidence { me: member(3, 9), wanted, listed: (1..).map(NodeId).zip(listed).collect() };
-        let verdict = evidence.confirm(&FoundedCluster { cluster: ours, members: vec![member(founder, 1)] });
+        let evidence = Evidence {
+            me: member(3, 9),
+            wanted,
+            only_joins: false,
+            listed: (1..).map(NodeId).zip(listed).collect(),
+        };
+        let verdict = evidence
+            .confirm(&FoundedCluster { cluster: ours, members: vec![member(founder, 1)] }, Some(true));
         assert_eq!(verdict.is_ok(), joins, "{founder}, {wanted:?}, {listed:?}: {verdict:?}");
+    }
+}
+
+#[test]
+fn blank_peers_confirm_only_a_cluster_that_knows_them() {
+    let member = |disk| FoundingMember { node: NodeId(3), replica: crate::ids::ReplicaId(disk) };
+    let record = FoundedCluster { cluster: ClusterId::from_bytes([1; 16]), members: vec![member(1)] };
+    for (only_joins, knows_listed, joins) in [
+        (false, Some(true), true),
+        (false, Some(false), false),
+        (false, None, false),
+        (true, Some(false), true),
+        (true, None, true),
+    ] {
+        let evidence =
+            Evidence { me: member(9), wanted: None, only_joins, listed: vec![(NodeId(1), Listed::Blank)] };
+        assert_eq!(evidence.confirm(&record, knows_listed).is_ok(), joins, "{only_joins}, {knows_listed:?}");
     }
 }

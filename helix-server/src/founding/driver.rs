@@ -147,8 +147,10 @@ impl<'a> Search<'a> {
         state: &mut StateFile,
     ) -> Result<Option<String>, WriteStateError> {
         let (evidence, mut doubt) = (self.evidence(machine.me), None);
-        let mut confirms =
-            |record: &FoundedCluster| evidence.confirm(record).map_err(|why| doubt = Some(why)).is_ok();
+        let mut confirms = |record: &FoundedCluster| {
+            let knows_listed = self.peers.cluster_knows_listed(record.cluster);
+            evidence.confirm(record, knows_listed).map_err(|why| doubt = Some(why)).is_ok()
+        };
         if let Some(record) = self.invitations.iter().find(|record| confirms(record)) {
             machine.handle_invitation(record.clone());
         }
@@ -164,7 +166,10 @@ impl<'a> Search<'a> {
     }
 
     fn may_found(&self, me: NodeId) -> bool {
-        let is_sought = self.invitations.iter().any(|record| record.replica_of(me).is_some());
+        let may_be_ours = |record: &FoundedCluster| {
+            record.replica_of(me).is_some() && self.peers.cluster_knows_listed(record.cluster) != Some(false)
+        };
+        let is_sought = self.invitations.iter().any(may_be_ours);
         (self.begun.elapsed() >= self.patience && !is_sought) || helix_raft::planted("founders-do-not-wait")
     }
 
@@ -175,7 +180,12 @@ impl<'a> Search<'a> {
             None => Listed::Untried,
         };
         let others = self.listed.iter().filter(|node| **node != me.node);
-        Evidence { me, wanted: self.wanted, listed: others.map(|node| (*node, found(*node))).collect() }
+        Evidence {
+            me,
+            wanted: self.wanted,
+            only_joins: self.only_joins,
+            listed: others.map(|node| (*node, found(*node))).collect(),
+        }
     }
 
     fn handle(&mut self, event: FoundingEvent, machine: &mut FoundingMachine) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::acquaintances::Acquaintances;
 use super::addresses::Source;
 use super::control::{self, ControlMessage};
 use super::events::PeerEvents;
@@ -67,6 +68,9 @@ pub(super) struct PeerContext {
     /// Where other nodes reach this one.
     pub(super) address: Option<String>,
     pub(super) refuses_new_nodes: bool,
+    pub(super) acquaintances: Mutex<Acquaintances>,
+    /// Whether the roster has the nodes of the metadata, and not only those of `--peers`.
+    has_metadata: AtomicBool,
     me: ArcSwap<Identity>,
     accepted: Mutex<BTreeMap<(NodeId, Flow), Accepted>>,
     accepted_count: AtomicU64,
@@ -98,6 +102,8 @@ impl PeerContext {
             about,
             level: AtomicU16::new(Level::FIRST.0),
             log_limits: PeerLogLimits::default(),
+            acquaintances: Mutex::default(),
+            has_metadata: AtomicBool::new(false),
             tls: None,
             address: None,
             refuses_new_nodes: false,
@@ -158,6 +164,19 @@ impl PeerContext {
                 self.unlink(*node);
             }
         }
+        if nodes.iter().any(|one| one.node == self.me().node)
+            && !self.has_metadata.swap(true, Ordering::Relaxed)
+        {
+            self.introduce_again_to_blank_nodes();
+        }
+    }
+
+    fn introduce_again_to_blank_nodes(&self) {
+        for link in self.roster.links() {
+            if let Some(connected) = link.control_connection().filter(|it| it.identity.cluster.is_none()) {
+                self.introduce_others(&link, &connected.identity);
+            }
+        }
     }
 
     fn unlink(&self, node: NodeId) {
@@ -175,13 +194,22 @@ impl PeerContext {
         }
     }
 
-    /// Tells a node of the others. It may need them to get the metadata.
-    pub(super) fn introduce_others(&self, to: &Link) {
-        let others = self.roster.links().into_iter().filter(|link| link.unconfirmed_for().is_none());
-        let message = ControlMessage::Nodes(others.map(|link| (link.node, link.address())).collect());
+    /// Tells a node of the others. It may need them to get the metadata. A blank node gets all their
+    /// addresses, and compares them with its `--peers`. This node is in that list once the list is complete.
+    pub(super) fn introduce_others(&self, to: &Link, identity: &Identity) {
+        let is_to_blank = identity.cluster.is_none() && self.me().cluster.is_some();
+        let mut nodes = Vec::new();
+        for link in self.roster.links().into_iter().filter(|link| link.unconfirmed_for().is_none()) {
+            let addresses = if is_to_blank { link.all_addresses() } else { vec![link.address()] };
+            nodes.extend(addresses.into_iter().map(|address| (link.node, address)));
+        }
+        if is_to_blank && self.has_metadata.load(Ordering::Relaxed) {
+            nodes.extend(self.address.clone().map(|address| (self.me().node, address)));
+        }
+        let message = ControlMessage::Nodes(nodes);
         if let Some(bytes) = control::encode(&message).ok().filter(|_| to.knows(message.since())) {
             // The next connection repeats it.
-            let _ = to.push(Lane::Control, Outgoing::Frame { bytes, founding: false });
+            let _ = to.push(Lane::Control, Outgoing::Frame { bytes, founding: is_to_blank });
         }
     }
 

@@ -146,6 +146,12 @@ impl PeersHandle {
         link.push(lane, Outgoing::Frame { bytes, founding: false })
     }
 
+    /// While this node is blank: whether a cluster has all other nodes of `--peers`, at their listed addresses.
+    /// `None` if no member has told.
+    pub(crate) fn cluster_knows_listed(&self, cluster: crate::ids::ClusterId) -> Option<bool> {
+        self.context.acquaintances.lock().knows_listed(cluster)
+    }
+
     /// Sets the cluster of this node. Only then are the disks of the members known, and heartbeats and other
     /// messages start. A node that already belongs to a cluster calls this right after the start.
     pub fn join(&self, founded: &FoundedCluster) {

@@ -502,6 +502,12 @@ impl Connection<'_> {
     }
 
     fn control(&self, message: ControlMessage) {
+        if let (ControlMessage::Nodes(nodes), Some(cluster), None) =
+            (&message, self.identity.cluster, self.context.me().cluster)
+        {
+            let (member, listed) = (self.identity.node, self.context.roster.listed());
+            return self.context.acquaintances.lock().learn(cluster, member, nodes, listed);
+        }
         if !message.is_founding() && !self.is_of_this_cluster() {
             return;
         }

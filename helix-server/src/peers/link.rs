@@ -169,6 +169,11 @@ impl Link {
         self.addresses.lock().usual()
     }
 
+    /// Every address that the node may have.
+    pub(super) fn all_addresses(&self) -> Vec<String> {
+        self.addresses.lock().candidates().iter().map(|address| address.text.clone()).collect()
+    }
+
     pub(super) fn learn_address(&self, source: Source, address: &str) {
         let has_moved = self.addresses.lock().learn(source, address);
         // The metadata may be older than the connection.
@@ -418,7 +423,7 @@ async fn keep_connected(
                 tracing::info!(node = %link.node, ?lane, incarnation = %identity.incarnation, "connected");
                 report_state(PeerState::Connected(identity));
                 if lane == Lane::Control {
-                    context.introduce_others(&link);
+                    context.introduce_others(&link, &identity);
                     link.lanes_from(1).filter(|it| !it.is_connected()).for_each(LaneLink::renew);
                 }
                 let ended = tokio::select! {

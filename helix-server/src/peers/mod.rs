@@ -13,6 +13,7 @@
 //! Read [`hello`] (who may connect), [`frame`] and [`codec`] (encoding), then `link` (sending), `inbound`
 //! (receiving), `bulk` (messages sent in two parts) and `heartbeats`.
 
+mod acquaintances;
 mod addresses;
 pub mod board;
 mod bulk;

@@ -88,6 +88,11 @@ impl Roster {
         })
     }
 
+    /// The other nodes of `--peers`, with their addresses.
+    pub(super) const fn listed(&self) -> &BTreeMap<NodeId, String> {
+        &self.listed
+    }
+
     pub(super) fn is_listed(&self, node: NodeId) -> bool {
         self.listed.contains_key(&node)
     }
