@@ -76,7 +76,7 @@ impl Shard {
     /// The configuration for a leader whose only other voter is stopping, or was lost in a takeover.
     pub(super) fn shrinking_step(&self, group: GroupId, members: &Membership) -> Option<Membership> {
         let me = self.context.me;
-        let is_due = partner(members, me).is_some_and(|other| self.peers.outlasts(other));
+        let is_due = partner(members, me).is_some_and(|other| self.peers.outlasts(group, other));
         let wants_copies = self.replicas.targets(group).len() > 1;
         let is_survivor = members.voters == [me]
             && !members.is_joint()

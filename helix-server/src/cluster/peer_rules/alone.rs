@@ -2,7 +2,9 @@
 
 use helix_raft::{GroupId, ReplicaId};
 
+use super::stop::Effect;
 use super::{PeerSnapshot, holds_up};
+use crate::ops::conditions::Fitness;
 
 impl PeerSnapshot {
     /// Whether a live node has this disk.
@@ -24,17 +26,29 @@ impl PeerSnapshot {
 
     /// Whether this replica could serve its group if the partner has failed.
     pub(crate) fn can_continue_alone(&self, group: GroupId) -> bool {
-        self.replica_fitness(self.me, group).stores_records()
+        serves_alone(self.replica_fitness(self.me, group))
     }
 
     /// Whether this replica should take the vote of a partner that is stopping.
-    pub(crate) fn outlasts(&self, partner: ReplicaId) -> bool {
-        self.is_stopping(partner) && !self.is_stopping(self.me)
+    pub(crate) fn outlasts(&self, group: GroupId, partner: ReplicaId) -> bool {
+        self.is_stopping(partner) && !self.is_stopping(self.me) && self.can_continue_alone(group)
     }
 
     /// Whether the partner could serve the group after this node has stopped.
     pub(crate) fn can_outlast_me(&self, group: GroupId, partner: ReplicaId) -> bool {
-        !self.is_stopping(partner) && self.health.stores_records(partner, group)
+        !self.is_stopping(partner)
+            && self.is_present(partner)
+            && serves_alone(self.replica_fitness(partner, group))
+    }
+
+    /// What the stop of this node does to a pair whose other replica is in sync and ready. If this replica is
+    /// just as sick, its stop may be the cure, and is not refused.
+    pub(crate) fn effect_of_leaving_to(&self, group: GroupId, partner: ReplicaId) -> Effect {
+        match self.replica_fitness(partner, group) {
+            fitness if serves_alone(fitness) => Effect::Continues,
+            fitness if fitness <= self.replica_fitness(self.me, group) => Effect::Pauses,
+            _ => Effect::Stops,
+        }
     }
 
     /// Whether a lone leader can promote its partner without having to drop it again soon.
@@ -47,4 +61,10 @@ impl PeerSnapshot {
     fn is_stopping(&self, disk: ReplicaId) -> bool {
         self.reach.stopping.contains(&disk)
     }
+}
+
+/// A lone replica must store new records, and later read them for its partner. Otherwise only a disk that is
+/// about to be replaced would have them.
+fn serves_alone(fitness: Fitness) -> bool {
+    fitness.stores_records() && fitness != Fitness::Unreadable
 }

@@ -36,13 +36,17 @@ impl Nodes {
         info.map_or(0, |info| info.in_sync.iter().filter(|replica| self.ready.contains(replica)).count())
     }
 
-    /// The effect on a partition that may continue on one of its two replicas.
-    pub(crate) fn effect_on_pair(&self, info: Option<&LeaderInfo>) -> Effect {
-        match info.and_then(|it| it.leader).filter(|it| *it == self.me || self.ready.contains(it)) {
-            None => Effect::NoLeader,
-            Some(_) if self.left_in_sync(info) > 0 => Effect::Continues,
-            Some(_) => Effect::Stops,
-        }
+    /// The effect on a partition that may continue on one of its two replicas. `leaving_to` judges the other one.
+    pub(crate) fn effect_on_pair(
+        &self,
+        info: Option<&LeaderInfo>,
+        leaving_to: impl Fn(ReplicaId) -> Effect,
+    ) -> Effect {
+        let has_leader =
+            |info: &&LeaderInfo| info.leader.is_some_and(|it| it == self.me || self.ready.contains(&it));
+        let Some(info) = info.filter(has_leader) else { return Effect::NoLeader };
+        let left = info.in_sync.iter().copied().filter(|replica| self.ready.contains(replica));
+        left.map(leaving_to).min().unwrap_or(Effect::Stops)
     }
 
     /// The effect on a group that is changing its voters. Both halves of a joint configuration need a majority.
@@ -150,10 +154,16 @@ mod tests {
         let effect = |in_sync: &[ReplicaId], ready: &[ReplicaId]| {
             let info =
                 LeaderInfo { leader: in_sync.first().copied(), term: Term(1), in_sync: in_sync.to_vec() };
-            Nodes { me, ready: ready.iter().copied().collect() }.effect_on_pair(Some(&info))
+            Nodes { me, ready: ready.iter().copied().collect() }
+                .effect_on_pair(Some(&info), |_| Effect::Continues)
         };
         assert_eq!([effect(&[me, other], &[other]), effect(&[other], &[other])], [Effect::Continues; 2]);
         assert_eq!([effect(&[me], &[other]), effect(&[me, other], &[])], [Effect::Stops; 2]);
         assert_eq!(effect(&[other, me], &[]), Effect::NoLeader);
+        let info = LeaderInfo { leader: Some(me), term: Term(1), in_sync: vec![me, other] };
+        assert_eq!(
+            Nodes { me, ready: [other].into() }.effect_on_pair(Some(&info), |_| Effect::Stops),
+            Effect::Stops
+        );
     }
 }

@@ -5,9 +5,10 @@ use helix_raft::{
     Term,
 };
 
+use super::stop::Effect;
 use super::{PeerSnapshot, Reach, is_live, is_spare};
 use crate::cluster::health::{HealthView, Impaired, NodeHealth};
-use crate::ops::conditions::Fitness::{self, Demoted, Fit, Full, Recovered, Slow, Stalled};
+use crate::ops::conditions::Fitness::{self, Demoted, Fit, Full, Recovered, Slow, Stalled, Unreadable};
 
 const ME: ReplicaId = ReplicaId(1);
 const SECOND: ReplicaId = ReplicaId(2);
@@ -156,6 +157,21 @@ fn a_pair_continues_on_the_healthier_replica() {
 }
 
 #[test]
+fn a_replica_that_cannot_read_or_write_never_becomes_the_only_one() {
+    for (fitness, serves) in [(Fit, true), (Slow, true), (Unreadable, false), (Full, false), (Stalled, false)]
+    {
+        let partner_stops = Reach { stopping: [SECOND].into(), ..Reach::default() };
+        let own = PeerSnapshot::new(ME, Arc::new(health(&[fitness, Fit])), partner_stops);
+        assert_eq!([own.can_continue_alone(GROUP), own.outlasts(GROUP, SECOND)], [serves; 2], "{fitness:?}");
+        let other = snapshot(&[Fit, fitness]);
+        assert_eq!(other.can_outlast_me(GROUP, SECOND), serves, "{fitness:?}");
+        let effects = [other, snapshot(&[fitness; 2])].map(|it| it.effect_of_leaving_to(GROUP, SECOND));
+        let expected = if serves { [Effect::Continues; 2] } else { [Effect::Stops, Effect::Pauses] };
+        assert_eq!(effects, expected, "{fitness:?}");
+    }
+}
+
+#[test]
 fn a_partner_that_stops_or_flaps_stays_out() {
     let with = |reach| PeerSnapshot::new(ME, Arc::new(health(&[Fit; 2])), reach);
     let unreachable = with(Reach { unreachable: [SECOND].into(), ..Reach::default() });
@@ -165,6 +181,6 @@ fn a_partner_that_stops_or_flaps_stays_out() {
     let all = [&unreachable, &returned, &stopping, &both_stop];
     assert_eq!(all.map(|peers| peers.may_rejoin(GROUP, SECOND)), [false; 4]);
     assert_eq!(all.map(|peers| peers.has_failed(SECOND)), [true, false, false, false]);
-    assert_eq!(all.map(|peers| peers.outlasts(SECOND)), [false, false, true, false]);
+    assert_eq!(all.map(|peers| peers.outlasts(GROUP, SECOND)), [false, false, true, false]);
     assert!(!both_stop.can_outlast_me(GROUP, SECOND));
 }

@@ -88,13 +88,15 @@ impl CanStop {
         if registered != Some(member.me.incarnation) {
             return Readiness::unready("this node doesn't know the cluster's current metadata yet");
         }
-        let (ready, absent) = ask_others(&broker, &image, member.me.replica).await;
+        // Each node answers for itself whether it is reachable, stopping or just back.
+        let peers = PeerSnapshot::new(member.me.replica, broker.health().view(), Reach::default());
+        let (ready, absent) = ask_others(&broker, &image, &peers).await;
         let nodes = Nodes { me: member.me.replica, ready: ready.into_iter().collect() };
         let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
         let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
         let members =
             standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect();
-        let mut readiness = member.judge(&broker, &image, &nodes, &members);
+        let mut readiness = member.judge(&broker, &image, &peers, &nodes, &members);
         if !readiness.is_ready() {
             readiness.reasons.extend(absent);
         }
@@ -108,6 +110,7 @@ impl Member {
         &self,
         broker: &Broker,
         image: &ClusterImage,
+        peers: &PeerSnapshot,
         nodes: &Nodes,
         members: &HashMap<GroupId, Membership>,
     ) -> Readiness {
@@ -141,7 +144,8 @@ impl Member {
                 let is_pair = effect == Effect::Pauses && image.expected_in_sync(partition) == 2 && least < 2;
                 let shrinks = is_pair && topic.shrinks_isr();
                 could_shrink |= is_pair && !shrinks;
-                let effect = if shrinks { nodes.effect_on_pair(info.as_ref()) } else { effect };
+                let leaving_to = |partner| peers.effect_of_leaving_to(partition.group, partner);
+                let effect = if shrinks { nodes.effect_on_pair(info.as_ref(), leaving_to) } else { effect };
                 add(effect, &name);
                 if effect == Effect::Continues && nodes.left_in_sync(info.as_ref()) < least {
                     if least < partition.replicas.len() {
@@ -171,17 +175,19 @@ impl Member {
 }
 
 /// The disks of the other nodes that are ready, and why the rest is not.
-async fn ask_others(broker: &Broker, image: &ClusterImage, me: ReplicaId) -> (Vec<ReplicaId>, Vec<String>) {
-    let others: Vec<_> = image.brokers().filter(|other| other.replica != me).collect();
+async fn ask_others(
+    broker: &Broker,
+    image: &ClusterImage,
+    peers: &PeerSnapshot,
+) -> (Vec<ReplicaId>, Vec<String>) {
+    let others: Vec<_> = image.brokers().filter(|other| other.node != broker.node()).collect();
     let is_first_release = |node| broker.parts.cluster.first_release_connected_for(node).is_some();
     let mut least_time = LEAST_READY_TIME;
     if others.iter().any(|other| is_first_release(other.node)) {
         // Leaders of the first release count a restarted replica as in sync until it has lagged for this long.
         least_time += Duration::from_millis(broker.config().replica_lag_time_max_ms);
     }
-    // Each node answers for itself whether it is reachable, stopping or just back.
-    let peers = PeerSnapshot::new(me, broker.health().view(), Reach::default());
-    let answers = join_all(others.into_iter().map(|other| ask(broker, &peers, other, least_time))).await;
+    let answers = join_all(others.into_iter().map(|other| ask(broker, peers, other, least_time))).await;
     let (ready, absent): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
     (ready.into_iter().flatten().collect(), absent.into_iter().filter_map(Result::err).collect())
 }
