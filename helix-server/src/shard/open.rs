@@ -27,6 +27,7 @@ use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
 use crate::shard::life_cycle::{AtDamage, Origin, ReplicaEvent};
 use crate::shard::mailbox::WantedPartition;
+use crate::shard::pair_state::Pairs;
 use crate::shard::record::{Assignment, Contents, Prepared, TopicSettings};
 use crate::shard::replica::{Machine, Replica};
 use crate::shard::stage::Stage;
@@ -251,14 +252,24 @@ impl Shard {
         if group == METADATA_GROUP {
             self.trim_over_damage(index);
         }
-        // This may be the only copy of later entries, and the absent replica may have the damaged one.
-        let targets = self.replicas.targets(group);
-        let awaits_partner = self.pairs.enabled.contains_key(&group)
-            && targets.len() == 2
-            && targets.iter().any(|disk| !self.peers.is_present(*disk));
-        if !awaits_partner {
+        self.list_pairs();
+        if !self.awaits_partner(group) {
             self.change_state(group, ReplicaEvent::NotRepaired(index));
         }
+    }
+
+    /// Whether a pair's log must stay whole: it may be the only copy of later entries, and an absent replica
+    /// may have the damaged one. During a reassignment, that may be a replica that is leaving.
+    fn awaits_partner(&self, group: GroupId) -> bool {
+        let Pairs { image, enabled, .. } = &self.pairs;
+        let targets = self.replicas.targets(group);
+        let awaits_target = targets.len() == 2 && targets.iter().any(|disk| !self.peers.is_present(*disk));
+        // A replaced disk never returns, and a drain is how the operator gives up a dead node.
+        let may_return = |disk| image.broker_of_replica(disk).is_some_and(|it| !image.is_draining(it.node));
+        let before = image.moves().of(group).map(|one| &one.before).filter(|before| before.len() == 2);
+        let mut leaving = before.into_iter().flatten().map(|place| place.replica);
+        let awaits_leaving = leaving.any(|disk| may_return(disk) && !self.peers.is_present(disk));
+        enabled.contains_key(&group) && (awaits_target || awaits_leaving)
     }
 
     /// The durability that entries of a group need, before its topic's configuration is applied.

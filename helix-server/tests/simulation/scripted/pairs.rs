@@ -208,6 +208,30 @@ fn records_after_damage_in_a_lone_log_are_kept_in_a_file() {
     });
 }
 
+#[test]
+fn a_damaged_lone_log_waits_for_a_partner_that_is_leaving() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        let (_, node) = leader(&world).await;
+        let batch = keyed::batch(vec![(None, Some(MARKED.into()))], keyed::PAST_MS);
+        assert_eq!(producer::write(&node, &partition(), batch).await, Some(0));
+        sleep(SETTLED).await;
+        stop(&mut world.machines[second]).await;
+        assert!(writes(&world, first).await);
+        stop(&mut world.machines[0]).await;
+        move_to(&world, [first as i32 + 1, 1]).await;
+        world.machines[first].kill_process();
+        world.machines[first].damage_bytes(MARKED.as_bytes());
+        world.machines[0].start();
+        world.machines[first].start();
+        sleep(30 * SETTLED).await;
+        assert_eq!(world.machines[first].diverged_files(), [""; 0]);
+        world.machines[second].start();
+        assert!(writes(&world, first).await);
+        assert_whole(&world).await;
+    });
+}
+
 fn cut(world: &World, one: Place, others: impl IntoIterator<Item = Place>) {
     for other in others.into_iter().filter(|other| *other != one) {
         world.network.cut(one, other);
