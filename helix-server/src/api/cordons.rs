@@ -1,4 +1,5 @@
-//! Shared by the APIs that add replicas or change `cordoned.log.dirs`: refuses what a cordon forbids (KIP-1066).
+//! Shared by the APIs that add replicas or change `cordoned.log.dirs`: refuses what a cordon forbids
+//! (KIP-1066).
 
 use kafka_protocol::ResponseError;
 

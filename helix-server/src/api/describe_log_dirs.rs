@@ -158,7 +158,7 @@ fn copies(broker: &Broker, group: GroupId, extra: &Extra) -> [Option<(usize, Des
     [current, future]
 }
 
-/// Describes a copy that doesn't serve. Its lag is that behind the `serving` one.
+/// Describes a copy that doesn't serve. Its lag counts the offsets that only the `serving` replica has.
 fn describe_files(dir: &LogDir, group: GroupId, serving: Option<&PartitionView>) -> DescribeLogDirsPartition {
     let (bytes, end) = dir.wal.bounds(group.to_wal()).map_or((0, 0), |it| (it.bytes, it.next_offset.0));
     DescribeLogDirsPartition::default()

@@ -36,7 +36,8 @@ impl Nodes {
         info.map_or(0, |info| info.in_sync.iter().filter(|replica| self.ready.contains(replica)).count())
     }
 
-    /// The effect on a partition that may continue on one of its two replicas. `leaving_to` judges the other one.
+    /// The effect on a partition that may continue on one of its two replicas. `leaving_to` judges the other
+    /// one.
     pub(crate) fn effect_on_pair(
         &self,
         info: Option<&LeaderInfo>,
