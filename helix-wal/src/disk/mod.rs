@@ -5,6 +5,7 @@
 //! lost. Unsynced pages may be kept, lost, or torn at a sector boundary.
 
 mod direct;
+mod directory;
 mod faulty;
 mod note;
 mod open_files;

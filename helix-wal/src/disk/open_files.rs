@@ -4,18 +4,18 @@
 //! their place, and opened again by name when they are used.
 
 use std::collections::VecDeque;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::ops::Deref;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
-use rustix::fs::Advice;
+use rustix::fs::{Advice, OFlags};
 
 use super::direct::DirectFile;
+use super::directory::Directory;
 use super::traits::is_out_of_files;
 
 /// The idle files that are open. Shared by all files that compete for the limit.
@@ -38,8 +38,8 @@ pub(super) struct FileHandle {
 enum Place {
     /// It stays open.
     Open(Arc<OpenFile>),
-    /// It may be closed, and can be reopened from `path`.
-    Idle { path: PathBuf, file: Option<Arc<OpenFile>> },
+    /// It may be closed, and can be reopened by its name.
+    Idle { directory: Arc<Directory>, name: String, file: Option<Arc<OpenFile>> },
 }
 
 /// An open file.
@@ -135,15 +135,15 @@ impl FileHandle {
         Arc::new(Self { open_files: Arc::clone(open_files), place, used: AtomicBool::new(false) })
     }
 
-    /// From now on the file may be closed between uses, and reopened from `path`.
-    pub(super) fn close_when_idle(self: &Arc<Self>, path: PathBuf) {
+    /// From now on the file may be closed between uses, and reopened by its name.
+    pub(super) fn close_when_idle(self: &Arc<Self>, directory: Arc<Directory>, name: String) {
         {
             let mut place = self.place.lock();
             let file = match &mut *place {
                 Place::Open(file) => Some(Arc::clone(file)),
                 Place::Idle { file, .. } => file.take(),
             };
-            *place = Place::Idle { path, file };
+            *place = Place::Idle { directory, name, file };
         }
         self.open_files.opened(self);
     }
@@ -161,8 +161,8 @@ impl FileHandle {
                 self.used.store(true, Ordering::Relaxed);
                 return Ok(Arc::clone(file));
             }
-            Place::Idle { path, file } => {
-                let opened = OpenFile::new(self.open_files.open(|| open(path))?);
+            Place::Idle { directory, name, file } => {
+                let opened = OpenFile::new(self.open_files.open(|| open(directory, name))?);
                 Arc::clone(file.insert(opened))
             }
         };
@@ -185,8 +185,8 @@ impl FileHandle {
 ///
 /// Turns off the kernel's read-ahead. All partitions share the log, and the reader of one has no use for the
 /// data of others: a third of all data read used to be wasted.
-pub(super) fn open(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
+pub(super) fn open(directory: &Directory, name: &str) -> io::Result<File> {
+    let file = directory.open(name, OFlags::RDWR)?;
     read_no_further(&file);
     Ok(file)
 }

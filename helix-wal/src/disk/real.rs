@@ -1,6 +1,6 @@
 //! The file system of the operating system.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -10,9 +10,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, OFlags};
 
 use super::direct::{CachedPages, DirectFile, DirectReads, append_from};
+use super::directory::Directory;
 use super::open_files::{FileHandle, OpenFile, OpenFiles, open, read_no_further};
 use super::traits::{Disk, DiskFile, DiskLock};
 
@@ -27,7 +28,7 @@ const MAX_IDLE_FILES: usize = 64;
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    directory: File,
+    directory: Arc<Directory>,
     open_files: Arc<OpenFiles>,
     direct_reads: Arc<DirectReads>,
 }
@@ -36,85 +37,75 @@ impl RealDisk {
     /// Uses the directory `root` and creates it if missing. New directory names are durable when this
     /// returns.
     pub fn new(root: impl AsRef<Path>) -> io::Result<Self> {
-        Self::with_handles(root.as_ref().to_path_buf(), OpenFiles::new(MAX_IDLE_FILES))
+        Self::with_idle_files(root, MAX_IDLE_FILES)
     }
 
     /// Like [`RealDisk::new`], with a limit for open idle files, see [`DiskFile::close_when_idle`].
     pub fn with_idle_files(root: impl AsRef<Path>, max_idle_files: usize) -> io::Result<Self> {
-        Self::with_handles(root.as_ref().to_path_buf(), OpenFiles::new(max_idle_files))
+        let root = root.as_ref();
+        Ok(Self::of(root.to_path_buf(), Directory::at(root)?, OpenFiles::new(max_idle_files)))
     }
 
     /// A subdirectory. Both directories share the limit of open idle files.
     pub fn subdirectory(&self, name: &str) -> io::Result<Self> {
-        Self::with_handles(self.root.join(name), Arc::clone(&self.open_files))
+        Ok(Self::of(self.root.join(name), self.directory.subdirectory(name)?, Arc::clone(&self.open_files)))
     }
 
-    fn with_handles(root: PathBuf, open_files: Arc<OpenFiles>) -> io::Result<Self> {
-        std::fs::create_dir_all(&root)?;
-        if let Some(parent) = root.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            File::open(parent)?.sync_all()?;
-        }
-        let directory = File::open(&root)?;
-        Ok(Self { root, directory, open_files, direct_reads: Arc::default() })
+    fn of(root: PathBuf, directory: Directory, open_files: Arc<OpenFiles>) -> Self {
+        Self { root, directory: Arc::new(directory), open_files, direct_reads: Arc::default() }
     }
 
-    /// The path of the directory.
+    /// The path at which the directory was opened.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
     fn file(&self, file: File) -> RealFile {
-        let (handle, root) = (FileHandle::new(&self.open_files, file), self.root.clone());
-        RealFile { handle, root, direct_reads: Arc::clone(&self.direct_reads) }
+        RealFile {
+            handle: FileHandle::new(&self.open_files, file),
+            directory: Arc::clone(&self.directory),
+            direct_reads: Arc::clone(&self.direct_reads),
+        }
     }
 }
 
 impl Disk for RealDisk {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let path = self.root.join(name);
-        let create = || OpenOptions::new().read(true).write(true).create_new(true).open(&path);
+        let create = || self.directory.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL);
         let file = self.open_files.open(create)?;
         read_no_further(&file);
         let file = self.file(file);
         if let Err(error) = file.allocate(len) {
             // An incomplete file would only take up space, which is short.
-            std::fs::remove_file(&path)?;
+            self.remove(name)?;
             return Err(error);
         }
         Ok(Arc::new(file))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let path = self.root.join(name);
-        Ok(Arc::new(self.file(self.open_files.open(|| open(&path))?)))
+        Ok(Arc::new(self.file(self.open_files.open(|| open(&self.directory, name))?)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        std::fs::rename(self.root.join(from), self.root.join(to))
+        self.directory.rename(from, to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.root.join(name))
+        self.directory.remove(name)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in self.open_files.open(|| std::fs::read_dir(&self.root))? {
-            let entry = entry?;
-            if entry.file_type()?.is_file() {
-                names.extend(entry.file_name().into_string());
-            }
-        }
-        Ok(names)
+        self.open_files.open(|| self.directory.list())
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        self.directory.sync_all()
+        self.directory.0.sync_all()
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let numbers = rustix::fs::fstatvfs(&self.directory)?;
+        let numbers = rustix::fs::fstatvfs(&self.directory.0)?;
         Ok(numbers.f_bavail.saturating_mul(numbers.f_frsize))
     }
 
@@ -122,28 +113,26 @@ impl Disk for RealDisk {
     fn copies_on_write(&self) -> bool {
         /// The magic numbers (`statfs(2)`) of btrfs, ZFS and bcachefs.
         const COPYING: [u32; 3] = [0x9123_683E, 0x2FC1_2FC1, 0xCA45_1A4E];
-        rustix::fs::fstatfs(&self.directory).is_ok_and(|about| COPYING.contains(&(about.f_type as u32)))
+        rustix::fs::fstatfs(&self.directory.0).is_ok_and(|about| COPYING.contains(&(about.f_type as u32)))
     }
 
     fn total_bytes(&self) -> io::Result<u64> {
-        let numbers = rustix::fs::fstatvfs(&self.directory)?;
+        let numbers = rustix::fs::fstatvfs(&self.directory.0)?;
         Ok(numbers.f_blocks.saturating_mul(numbers.f_frsize))
     }
 
     fn reserved_bytes(&self) -> io::Result<u64> {
-        let numbers = rustix::fs::fstatvfs(&self.directory)?;
+        let numbers = rustix::fs::fstatvfs(&self.directory.0)?;
         Ok(numbers.f_bfree.saturating_sub(numbers.f_bavail).saturating_mul(numbers.f_frsize))
     }
 
     fn free_inodes(&self) -> Option<u64> {
-        let numbers = rustix::fs::fstatvfs(&self.directory).ok()?;
+        let numbers = rustix::fs::fstatvfs(&self.directory.0).ok()?;
         (numbers.f_files > 0).then_some(numbers.f_favail)
     }
 
     fn lock(&self, name: &str) -> io::Result<DiskLock> {
-        let path = self.root.join(name);
-        let options = OpenOptions::new().read(true).write(true).create(true).truncate(false).clone();
-        let file = self.open_files.open(|| options.open(&path))?;
+        let file = self.open_files.open(|| self.directory.open(name, OFlags::RDWR | OFlags::CREATE))?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         Ok(Box::new(file))
     }
@@ -152,8 +141,7 @@ impl Disk for RealDisk {
 #[derive(Debug)]
 struct RealFile {
     handle: Arc<FileHandle>,
-    /// The directory of the file.
-    root: PathBuf,
+    directory: Arc<Directory>,
     direct_reads: Arc<DirectReads>,
 }
 
@@ -284,7 +272,7 @@ impl DiskFile for RealFile {
     }
 
     fn close_when_idle(&self, name: &str) {
-        self.handle.close_when_idle(self.root.join(name));
+        self.handle.close_when_idle(Arc::clone(&self.directory), name.to_owned());
     }
 
     fn keep_open(&self) -> io::Result<()> {
@@ -406,13 +394,17 @@ mod tests {
     fn file() -> (tempfile::TempDir, RealFile) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path).unwrap();
+        let file = File::options().read(true).write(true).create_new(true).open(path).unwrap();
         (directory, real_file(file))
     }
 
     fn real_file(file: File) -> RealFile {
         let handle = FileHandle::new(&OpenFiles::new(1), file);
-        RealFile { handle, root: PathBuf::new(), direct_reads: Arc::default() }
+        RealFile {
+            handle,
+            directory: Arc::new(Directory(File::open(".").unwrap())),
+            direct_reads: Arc::default(),
+        }
     }
 
     #[test]
@@ -475,8 +467,7 @@ mod tests {
         let (_reader, writer) = io::pipe().unwrap();
         let pipe = File::from(std::os::fd::OwnedFd::from(writer));
         assert!(real_file(pipe.try_clone().unwrap()).sync_data().is_err());
-        let (root, open_files) = (PathBuf::new(), OpenFiles::new(1));
-        let disk = RealDisk { root, directory: pipe, open_files, direct_reads: Arc::default() };
+        let disk = RealDisk::of(PathBuf::new(), Directory(pipe), OpenFiles::new(1));
         assert!(disk.sync_dir().is_err());
     }
 
@@ -548,5 +539,25 @@ mod tests {
         assert_eq!((first_byte(&*renamed), first_byte(&*removed)), (0, 0));
         disk.remove("c").unwrap();
         assert_eq!(renamed.read_new(1, 0).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn files_follow_the_open_directory_and_not_its_path() {
+        let parent = tempfile::tempdir().unwrap();
+        let [path, moved] = ["log", "moved"].map(|name| parent.path().join(name));
+        let disk = RealDisk::with_idle_files(&path, 0).unwrap();
+        let idle = disk.create("idle", 7).unwrap();
+        idle.close_when_idle("idle");
+        std::fs::rename(&path, &moved).unwrap();
+        std::fs::create_dir(&path).unwrap();
+
+        assert_eq!(idle.len_bytes().unwrap(), 7);
+        disk.create("new", 1).unwrap();
+        disk.rename("new", "renamed").unwrap();
+        disk.remove("idle").unwrap();
+        disk.subdirectory("inner").unwrap().lock("lock").unwrap();
+        assert_eq!(disk.list().unwrap(), ["renamed"]);
+        assert!(moved.join("inner/lock").exists());
+        assert_eq!(std::fs::read_dir(&path).unwrap().count(), 0);
     }
 }
