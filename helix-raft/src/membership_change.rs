@@ -11,7 +11,7 @@ use thiserror::Error;
 use crate::types::{GroupId, Index, Membership, ReplicaId};
 
 /// The maximum number of entries that a learner may lack when it becomes a voter: about what a few appends
-/// carry.
+/// carry. A learner that keeps pace may lack more, because they are on their way.
 pub(crate) const MAX_PROMOTION_LAG: u64 = 100;
 
 /// Why a membership change was refused. Nothing was appended.

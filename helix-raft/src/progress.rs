@@ -17,6 +17,9 @@ pub(crate) enum ProgressState {
 /// The maximum lag of a follower that counts as caught up. Under load there are always entries in flight, so
 /// even a follower that keeps up rarely holds the whole log.
 const CAUGHT_UP_TICKS: u32 = 2;
+/// The longest round of a follower that keeps pace, in election timeouts. A round takes up to two round trips,
+/// and each of those is shorter than a timeout.
+const LONGEST_ROUND_TIMEOUTS: u32 = 2;
 
 /// Measures the lag of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,40 +31,54 @@ pub(crate) struct Lag {
     pub(crate) caught_up: Option<bool>,
     /// A past end of the log, and its age in ticks. When the follower reaches it, the age is its lag.
     target: Option<(Index, u32)>,
+    /// How long the follower took to reach the previous target: its last *round*.
+    round_ticks: Option<u32>,
+    /// The rounds are short, and don't get shorter. The follower is then as close as its distance allows.
+    pub(crate) keeps_pace: bool,
 }
 
 impl Lag {
     /// Before the first response.
-    const UNKNOWN: Lag = Lag { lagging_ticks: 0, caught_up: None, target: None };
+    const UNKNOWN: Lag =
+        Lag { lagging_ticks: 0, caught_up: None, target: None, round_ticks: None, keeps_pace: false };
 
     /// The follower was disconnected and must catch up again.
     pub(crate) fn mark_disconnected(&mut self) {
-        (self.caught_up, self.target) = (Some(false), None);
+        *self = Lag { lagging_ticks: self.lagging_ticks, caught_up: Some(false), ..Lag::UNKNOWN };
     }
 
     /// The follower holds the log through `matched`, and the leader through `last`.
     pub(crate) fn update(&mut self, matched: Index, last: Index) {
         if matched >= last {
-            *self = Lag { lagging_ticks: 0, caught_up: Some(true), target: Some((last, 0)) };
+            *self = Lag { caught_up: Some(true), target: Some((last, 0)), ..Lag::UNKNOWN };
         }
     }
 
-    pub(crate) fn tick(&mut self, matched: Index, last: Index) {
+    pub(crate) fn tick(&mut self, matched: Index, last: Index, timeout_ticks: u32) {
         self.lagging_ticks = self.lagging_ticks.saturating_add(1);
         match &mut self.target {
             Some((target, ticks)) => {
                 *ticks = ticks.saturating_add(1);
-                if matched >= *target {
-                    self.lagging_ticks = *ticks;
+                let (ticks, is_reached) = (*ticks, matched >= *target);
+                let is_short = ticks <= LONGEST_ROUND_TIMEOUTS * timeout_ticks;
+                self.keeps_pace &= is_short;
+                if is_reached {
+                    self.end_round(ticks, is_short);
                     self.target = Some((last, 0));
-                    if self.lagging_ticks <= CAUGHT_UP_TICKS {
-                        self.caught_up = Some(true);
-                    }
                 }
             }
             None => self.target = Some((last, 0)),
         }
         self.update(matched, last);
+    }
+
+    fn end_round(&mut self, ticks: u32, is_short: bool) {
+        let is_steady = self.round_ticks.replace(ticks).is_some_and(|before| ticks >= before);
+        self.lagging_ticks = ticks;
+        self.keeps_pace |= is_short && is_steady;
+        if self.keeps_pace || ticks <= CAUGHT_UP_TICKS {
+            self.caught_up = Some(true);
+        }
     }
 }
 
@@ -322,13 +339,13 @@ mod tests {
         lag.mark_disconnected();
         let mut last = 1000;
         for matched in (7..1000).step_by(100) {
-            lag.tick(Index(matched), Index(last));
+            lag.tick(Index(matched), Index(last), 10);
             last += 10;
             assert_eq!(lag.caught_up, Some(false), "it holds {matched} of {last}");
         }
         // From here on the follower keeps up with a leader that never stops writing.
         for _ in 0..100 {
-            lag.tick(Index(last - 1), Index(last + 9));
+            lag.tick(Index(last - 1), Index(last + 9), 10);
             last += 10;
         }
         assert_eq!((lag.caught_up, lag.lagging_ticks), (Some(true), 1));
@@ -339,10 +356,25 @@ mod tests {
         let mut lag = Lag::UNKNOWN;
         lag.update(Index(7), Index(7));
         for tick in 1..=5 {
-            lag.tick(Index(7), Index(7 + tick));
+            lag.tick(Index(7), Index(7 + tick), 10);
             assert_eq!(lag.lagging_ticks, tick as u32);
         }
         assert_eq!(lag.caught_up, Some(true), "the caller decides whether the lag is too long");
+    }
+
+    #[test]
+    fn a_distant_follower_keeps_pace_at_any_rate_and_a_slow_one_does_not() {
+        let outcome = |matched: &dyn Fn(u64) -> u64| {
+            let mut lag = Lag::UNKNOWN;
+            lag.mark_disconnected();
+            (100..400).for_each(|tick| lag.tick(Index(matched(tick)), Index(1000 * tick), 10));
+            (lag.keeps_pace, lag.caught_up)
+        };
+        for delay in [1, 3, 9, 20] {
+            assert_eq!(outcome(&|tick| 1000 * (tick - delay)), (true, Some(true)), "{delay}");
+        }
+        assert_eq!(outcome(&|tick| 700 * tick), (false, Some(false)));
+        assert!(!outcome(&|tick| 1000 * (tick - 5).min(300)).0, "it has stopped");
     }
 
     fn streaming(matched: u64) -> Progress {

@@ -160,7 +160,7 @@ impl<P: Payload> Group<P> {
         let Some(leading) = &mut self.leading else { return };
         leading.ticked = true;
         for (replica, progress) in &mut leading.progress {
-            progress.lag.tick(progress.matched, last);
+            progress.lag.tick(progress.matched, last, cx.config.election_timeout_ticks);
             if cx.hears(*replica) && (progress.awaits_response() || progress.recovering) {
                 progress.silent_ticks += 1;
                 if progress.silent_ticks >= progress.response_timeout_ticks(cx.config.election_timeout_ticks)

@@ -74,7 +74,7 @@ impl<P: Payload> Group<P> {
             && self.log.term_at(progress.matched) == Some(self.hard.term);
         if progress.recovering {
             Fitness::Recovering
-        } else if streaming && informed && behind <= MAX_PROMOTION_LAG {
+        } else if streaming && informed && (behind <= MAX_PROMOTION_LAG || progress.lag.keeps_pace) {
             Fitness::Fit
         } else {
             Fitness::Behind(behind)
