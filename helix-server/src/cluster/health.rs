@@ -77,6 +77,8 @@ pub(crate) struct HealthView {
     pub(crate) nodes: BTreeMap<ReplicaId, NodeHealth>,
     /// The impaired replicas of each reachable node that has any.
     pub(crate) impaired: BTreeMap<ReplicaId, Arc<Impaired>>,
+    /// The numbers of this node's log directories whose reads have failed, while it has `disk_unreadable`.
+    pub(crate) unreadable_dirs: BTreeSet<usize>,
     pub(crate) findings: Vec<Finding>,
 }
 

@@ -10,7 +10,7 @@ use super::layout::STATE_FILE;
 use super::{state, whole_file};
 
 const FILE: &str = "inventory";
-/// The number of groups that only this node has. The log that says so may be among the lost files.
+/// Above zero if only this node has some records. The log that says so may be among the lost files.
 pub(crate) const SOLE_FILE: &str = "sole-replicas";
 /// The operator creates this file to start the node with the remaining segments.
 const ACCEPT_FILE: &str = "accept-loss";

@@ -7,7 +7,7 @@
 //! DIR/votes       term and vote of every group
 //! DIR/wal/        the segments of the log
 //! DIR/inventory   which segments the log must have
-//! DIR/sole-replicas  how many groups only this node has
+//! DIR/sole-replicas  whether only this node has some records
 //! DIR/peer-marks  how far the disks of the other nodes have come
 //! DIR/ballast     space for a start on a full disk
 //! DIR/admin.sock  reaches the running node, for its own user

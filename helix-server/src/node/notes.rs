@@ -21,6 +21,7 @@ use crate::durable::layout::PEER_MARKS_FILE;
 use crate::env::{Env, Job, Task};
 use crate::log_dirs::LogDirs;
 use crate::ops::fatal::Fatal;
+use crate::partition::table::PartitionTable;
 use crate::peers::PeerMarks;
 use crate::watch;
 
@@ -32,6 +33,7 @@ pub(super) struct Notes {
     directory: Arc<dyn Disk>,
     cluster: ClusterLink,
     image: Arc<ArcSwap<ClusterImage>>,
+    partitions: Arc<PartitionTable>,
     is_current: watch::Receiver<bool>,
     /// Locked while a file is written.
     stored: Mutex<Stored>,
@@ -43,6 +45,7 @@ struct Stored {
     sole_replicas: Option<u64>,
     /// The image in which the sole replicas were counted.
     counted: Weak<ClusterImage>,
+    had_lone_replicas: bool,
 }
 
 impl Notes {
@@ -58,6 +61,7 @@ impl Notes {
             directory: Arc::clone(&dirs.primary().root),
             cluster: cluster.clone(),
             image: Arc::clone(&parts.image),
+            partitions: Arc::clone(&parts.partitions),
             is_current: is_current.clone(),
             stored: Mutex::default(),
         });
@@ -106,14 +110,18 @@ impl Notes {
     fn store_sole_replicas(&self) -> io::Result<()> {
         let (mut stored, is_current, image) =
             (self.stored.lock(), self.is_current.get(), self.image.load_full());
-        if !is_current || stored.counted.ptr_eq(&Arc::downgrade(&image)) {
+        let has_lone_replicas = self.partitions.has_lone_replicas();
+        let is_counted =
+            stored.counted.ptr_eq(&Arc::downgrade(&image)) && stored.had_lone_replicas == has_lone_replicas;
+        if !is_current || is_counted {
             return Ok(());
         }
-        let count = sole_replicas(&image, self.cluster.own_disk());
+        let count = sole_replicas(&image, self.cluster.own_disk()) + u64::from(has_lone_replicas);
         if stored.sole_replicas != Some(count) {
             self.write(SOLE_FILE, &[count])?;
         }
         (stored.sole_replicas, stored.counted) = (Some(count), Arc::downgrade(&image));
+        stored.had_lone_replicas = has_lone_replicas;
         Ok(())
     }
 

@@ -94,16 +94,19 @@ impl Review<'_> {
 
     /// Plans for the partitions of a node that work without it.
     async fn without(&self, node: NodeId) -> Vec<Reassignment> {
-        let partitions = self.image.topics().flat_map(|topic| &topic.partitions);
-        let movable = partitions.filter(|partition| {
+        let partitions =
+            self.image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let movable = partitions.filter(|(topic, partition)| {
             let nodes = partition.target_nodes();
-            let works = nodes.len() > 2 || self.image.moves().of(partition.group).is_some();
+            let works = nodes.len() > 2
+                || (nodes.len() == 2 && topic.shrinks_isr())
+                || self.image.moves().of(partition.group).is_some();
             nodes.contains(&node)
                 && works
                 && self.has_spare(&nodes)
                 && self.broker.running_leader(partition.group).is_some()
         });
-        let wishes: Wishes = movable.map(|partition| (partition.group, node, Wish::AnyNode)).collect();
+        let wishes: Wishes = movable.map(|(_, partition)| (partition.group, node, Wish::AnyNode)).collect();
         if wishes.is_empty() {
             return Vec::new();
         }

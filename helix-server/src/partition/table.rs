@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use helix_raft::GroupId;
 use parking_lot::RwLock;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::partition::view::PartitionView;
 
@@ -12,6 +12,8 @@ use crate::partition::view::PartitionView;
 #[derive(Debug, Default)]
 pub struct PartitionTable {
     views: RwLock<FxHashMap<GroupId, Arc<PartitionView>>>,
+    /// The pairs that have shrunk to their replica on this node.
+    lone: RwLock<FxHashSet<GroupId>>,
 }
 
 impl PartitionTable {
@@ -41,5 +43,18 @@ impl PartitionTable {
 
     pub(crate) fn remove(&self, group: GroupId) {
         self.views.write().remove(&group);
+        self.set_lone(group, false);
+    }
+
+    pub(crate) fn set_lone(&self, group: GroupId, is_lone: bool) {
+        if is_lone {
+            self.lone.write().insert(group);
+        } else {
+            self.lone.write().remove(&group);
+        }
+    }
+
+    pub(crate) fn has_lone_replicas(&self) -> bool {
+        !self.lone.read().is_empty()
     }
 }

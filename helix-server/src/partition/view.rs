@@ -80,7 +80,7 @@ pub struct PartitionView {
     in_sync: AtomicU32,
     /// As leader: the number of replicas that could be in sync.
     replicas: AtomicU32,
-    /// As leader: it is the last one of two replicas, and its topic no longer allows that.
+    /// As leader: it is the last one of two replicas, and may not acknowledge records alone.
     needs_partner: AtomicBool,
     pending_bytes: AtomicUsize,
     committed_bytes: AtomicU64,

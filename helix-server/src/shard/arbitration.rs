@@ -68,7 +68,7 @@ impl Shard {
         if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks)
             || members.all_voters().into_iter().any(|it| it != me && self.peers.holds_up_pair(group, it))
         {
-            Some(self.timeout_ticks())
+            Some(if self.peers.yields_to_partner(group) { self.steady_ticks() } else { self.timeout_ticks() })
         } else {
             (!is_served || followers().any(|it| it.recovering)).then(|| self.steady_ticks())
         }
@@ -91,7 +91,8 @@ impl Shard {
 
     pub(super) fn use_votes(&mut self) {
         let image = self.context.image.load();
-        for &group in self.arbitration.stuck.keys() {
+        // The replica may have fallen sick since it asked.
+        for &group in self.arbitration.stuck.keys().filter(|it| self.peers.can_continue_alone(**it)) {
             if let Some(vote) = image.arbiter().vote_in(group).filter(|it| it.replica == self.context.me) {
                 self.raft.arbiter_voted(group, vote.term);
             }

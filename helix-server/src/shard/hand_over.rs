@@ -11,6 +11,8 @@ use crate::invariant::impossible;
 /// A node may lead partitions without another replica for days, so it doesn't look at every tick.
 const TICKS_PER_ROUND: u64 = 5;
 const MAX_TRANSFERS_PER_ROUND: usize = 2000;
+/// The round trips of a distant partner can make it lag for up to so many election timeouts.
+const USUAL_LAG_TIMEOUTS: u64 = 3;
 
 impl Shard {
     /// Starts to transfer all leaderships that another replica could take, before the node stops.
@@ -73,15 +75,20 @@ impl Shard {
         count
     }
 
-    /// If several followers lag and none keeps up, the cause may be this node's link.
-    pub(super) fn note_replication_wait(&self, status: &Status) {
-        if let Some(ticks @ 1..) = voting_followers(status).map(|it| it.lagging_ticks).min()
-            && voting_followers(status).count() > 1
+    /// If no follower keeps up, the cause may be this node's link. A single follower proves less, so it counts only
+    /// in a pair, if it is healthy and lags far.
+    pub(super) fn note_replication_wait(&mut self, group: GroupId, status: &Status) {
+        let Some(quickest) = voting_followers(status).min_by_key(|it| it.lagging_ticks) else { return };
+        let holds_up_pair = status.membership.voters.len() == 2
+            && u64::from(quickest.lagging_ticks) > USUAL_LAG_TIMEOUTS * self.timeout_ticks();
+        if holds_up_pair {
+            self.note_lagging_partner(quickest.replica);
+        }
+        if voting_followers(status).count() > 1
+            || (holds_up_pair && self.peers.is_well(group, quickest.replica))
         {
-            self.context
-                .cluster
-                .health()
-                .note_replication_wait(ticks.saturating_mul(TICK.as_millis() as u32));
+            let wait_ms = quickest.lagging_ticks.saturating_mul(TICK.as_millis() as u32);
+            self.context.cluster.health().note_replication_wait(wait_ms);
         }
     }
 }

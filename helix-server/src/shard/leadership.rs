@@ -81,11 +81,11 @@ impl Shard {
         self.publish_following(&groups);
         self.arbitration.unchecked.extend(groups.iter().filter(|it| self.pairs.enabled.contains_key(it)));
         self.work.untrimmed.extend(groups);
-        self.replicas
-            .elected
-            .iter()
-            .filter_map(|group| self.raft.status(*group))
-            .for_each(|status| self.note_replication_wait(&status));
+        for group in self.replicas.elected.clone() {
+            if let Some(status) = self.raft.status(group) {
+                self.note_replication_wait(group, &status);
+            }
+        }
     }
 
     /// Updates the in-sync replicas of groups that this node has just started to lead. By now all reachable
@@ -105,7 +105,7 @@ impl Shard {
                 impossible!("Raft lacks the open group {group}");
                 continue;
             };
-            self.note_replication_wait(&status);
+            self.note_replication_wait(group, &status);
             let in_sync = self.in_sync(group, &status);
             self.show_in_sync(group, &status, in_sync.len());
             let info = LeaderInfo { leader: Some(self.context.me), term, in_sync };
@@ -118,8 +118,7 @@ impl Shard {
 
     /// Shows a partition how many of its replicas are in sync. Those that a move adds are not missing.
     fn show_in_sync(&mut self, group: GroupId, status: &Status, in_sync: usize) {
-        let needs_partner =
-            status.membership.lone_voter().is_some() && !self.pairs.enabled.contains_key(&group);
+        let needs_partner = status.membership.lone_voter().is_some() && !self.may_acknowledge_alone(group);
         let before = self.context.image.load().moves().of(group).map_or(usize::MAX, |one| one.before.len());
         let replicas = self.replicas.targets(group).len().min(before);
         if let Some(partition) = self.replicas.partition(group) {

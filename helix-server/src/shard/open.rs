@@ -208,8 +208,8 @@ impl Shard {
     /// Opens a replica whose log ends before a damaged entry that no other replica has.
     fn truncate(&mut self, group: GroupId, mut prepared: Prepared, damaged: Index) -> Result<(), String> {
         let options = &mut prepared.options;
-        let newest = options.memberships.last().map_or(&options.membership, |(_, members)| members);
-        let may_be_lone = newest.lone_voter() == Some(self.context.me) || self.may_be_lone(group);
+        let may_be_lone =
+            newest_membership(options).lone_voter() == Some(self.context.me) || self.may_be_lone(group);
         let is_marked = options.recovering && self.context.damaged.contains(group);
         if is_marked && !may_be_lone {
             return self.prepare(group, prepared, ReplicaEvent::Loaded);
@@ -328,7 +328,7 @@ impl Shard {
         let after = self.scan(group, applied, options.last_index, track)?;
         options.memberships = after.memberships;
         options.tail = after.tail.into();
-        let membership = options.memberships.last().map_or(&options.membership, |(_, membership)| membership);
+        let membership = newest_membership(options);
         let sole = membership.is_sole_voter(self.context.me);
         if let Some(damaged) = after.damaged {
             if sole && membership.lone_voter().is_none() {
@@ -396,6 +396,7 @@ impl Shard {
         let incarnation = self.raft.incarnation_of(me);
         let opened = Event::Opened { start, last, applied, recovering, promised, me, incarnation };
         self.context.env.show(group, &opened);
+        self.note_lone(group, newest_membership(&options));
         self.raft.add_group(group, options).map_err(|error| error.to_string())?;
         if let Machine::Partition(partition) = &replica.machine {
             partition.view().set_dir(self.context.dir(group).number);
@@ -479,6 +480,10 @@ impl Shard {
         }
         term_runs(first, last, term_at)
     }
+}
+
+fn newest_membership(options: &GroupOptions<Command>) -> &Membership {
+    options.memberships.last().map_or(&options.membership, |(_, members)| members)
 }
 
 fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, String> {

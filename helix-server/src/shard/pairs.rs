@@ -56,6 +56,17 @@ impl Shard {
             && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
     }
 
+    /// A lone replica that can't read its directory could never pass new records on to its partner.
+    pub(super) fn may_acknowledge_alone(&self, group: GroupId) -> bool {
+        self.pairs.enabled.contains_key(&group)
+            && !self.peers.health().unreadable_dirs.contains(&self.context.dir(group).number)
+    }
+
+    /// Tells the node whether only this replica has the partition's newest records.
+    pub(super) fn note_lone(&self, group: GroupId, members: &Membership) {
+        self.context.partitions.set_lone(group, members.lone_voter() == Some(self.context.me));
+    }
+
     /// Whether a replica that is not open may have continued alone. The setting may have been turned off
     /// since.
     pub(super) fn may_be_lone(&mut self, group: GroupId) -> bool {

@@ -1,15 +1,22 @@
 //! Follows the other nodes, and takes the snapshot of them by which a shard decides during a tick.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use helix_raft::{Incarnation, Liveness, ReplicaId};
+use tracing::warn;
 
 use super::core::Shard;
 use crate::cluster::peer_rules::{PeerSnapshot, Reach};
+use crate::ids::NodeId;
+use crate::log_limit::LogLimit;
 
 /// The election timeouts for which a partner must be reachable again, so that a flapping link stops no
 /// writes. A pair also waits this long for a partner whose node shows no fault.
 const STEADY_TIMEOUTS: u64 = 10;
+/// The least election timeouts for which a partner may be slow. A leader finds out sooner if its own link is the
+/// cause, and then the partner continues.
+const SLOW_TIMEOUTS: u64 = 40;
 
 /// What the connections have reported, by disk.
 #[derive(Default)]
@@ -17,6 +24,9 @@ pub(super) struct PeerNews {
     outages: BTreeMap<ReplicaId, Outage>,
     /// The last process that has announced its stop.
     stopping: BTreeMap<ReplicaId, Incarnation>,
+    /// The ticks in which a partner has lagged again and again.
+    lagging: BTreeMap<ReplicaId, Range<u64>>,
+    slow_warnings: LogLimit,
 }
 
 /// The last time that a disk was out of reach.
@@ -50,6 +60,29 @@ impl Shard {
         }
     }
 
+    /// The writes of a pair are waiting for this partner.
+    pub(super) fn note_lagging_partner(&mut self, disk: ReplicaId) {
+        let earlier = self.peer_news.lagging.get(&disk).filter(|ticks| self.is_recent(ticks.end));
+        let since = earlier.map_or(self.ticks, |ticks| ticks.start);
+        self.peer_news.lagging.insert(disk, since..self.ticks);
+        if self.is_slow(&(since..self.ticks)) && self.peer_news.slow_warnings.admit().is_some() {
+            let node = self.context.cluster.node_of(disk).map(NodeId::get);
+            warn!(
+                node,
+                "writes to partitions with two replicas keep waiting for this node: check the link to it"
+            );
+        }
+    }
+
+    fn is_recent(&self, tick: u64) -> bool {
+        self.ticks < tick + self.steady_ticks()
+    }
+
+    fn is_slow(&self, lagging: &Range<u64>) -> bool {
+        let allowed_ticks = self.max_lag_ticks().max(SLOW_TIMEOUTS * self.timeout_ticks());
+        self.is_recent(lagging.end) && lagging.end - lagging.start >= allowed_ticks
+    }
+
     pub(super) fn timeout_ticks(&self) -> u64 {
         self.raft.config().election_timeout_ticks.into()
     }
@@ -66,19 +99,23 @@ impl Shard {
             return;
         }
         self.raft.set_demoted(self.peers.health().demoted());
+        if before.health().unreadable_dirs != self.peers.health().unreadable_dirs {
+            self.work.newly_led.extend(self.pairs.enabled.keys());
+        }
         if before.health().impaired != self.peers.health().impaired {
             self.follow_impaired(&before);
         }
     }
 
     fn reach(&self) -> Reach {
-        let mut reach = Reach::default();
+        let slow = self.peer_news.lagging.iter().filter(|(_, ticks)| self.is_slow(ticks));
+        let mut reach = Reach { slow: slow.map(|(disk, _)| *disk).collect(), ..Reach::default() };
         for (&disk, outage) in &self.peer_news.outages {
             // A new process is trusted at once: a rolling restart waits for it.
             let is_same_process = outage.process == self.raft.incarnation_of(disk);
             match outage.ended_at_tick {
                 None => _ = reach.unreachable.insert(disk),
-                Some(end) if is_same_process && self.ticks < end + self.steady_ticks() => {
+                Some(end) if is_same_process && self.is_recent(end) => {
                     reach.just_returned.insert(disk);
                 }
                 Some(_) => {}

@@ -167,7 +167,8 @@ impl Shard {
                 tracing::debug!(%group, "the node is stopping; the group is marked as verified after its next start");
             }
         }
-        if ready.membership.is_some() {
+        if let Some(committed) = &ready.membership {
+            self.note_lone(group, &committed.membership);
             self.work.reconfiguring.insert(group);
             if self.may_shrink(group) {
                 self.work.newly_led.insert(group);

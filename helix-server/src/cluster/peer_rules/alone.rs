@@ -1,6 +1,6 @@
 //! When one of two replicas may continue alone, and when the other one may join it again.
 
-use helix_raft::{GroupId, ReplicaId};
+use helix_raft::{GroupId, ReplicaId, planted};
 
 use super::stop::Effect;
 use super::{PeerSnapshot, holds_up};
@@ -14,7 +14,8 @@ impl PeerSnapshot {
 
     /// Whether another disk is out of reach, replaced, or sick while this one is not.
     pub(crate) fn has_failed(&self, disk: ReplicaId) -> bool {
-        let is_sicker = holds_up(self.node_fitness(disk)) && !holds_up(self.node_fitness(self.me));
+        let is_sick = holds_up(self.node_fitness(disk)) || self.reach.slow.contains(&disk);
+        let is_sicker = is_sick && !holds_up(self.node_fitness(self.me));
         !self.is_present(disk) || is_sicker || self.reach.unreachable.contains(&disk)
     }
 
@@ -27,6 +28,16 @@ impl PeerSnapshot {
     /// Whether this replica could serve its group if the partner has failed.
     pub(crate) fn can_continue_alone(&self, group: GroupId) -> bool {
         serves_alone(self.replica_fitness(self.me, group))
+    }
+
+    /// Whether this replica should let its partner ask for the metadata's vote first. After a cut link both ask.
+    pub(crate) fn yields_to_partner(&self, group: GroupId) -> bool {
+        holds_up(self.replica_fitness(self.me, group))
+    }
+
+    /// Whether nothing is known that would explain the lag of this replica.
+    pub(crate) fn is_well(&self, group: GroupId, disk: ReplicaId) -> bool {
+        matches!(self.replica_fitness(disk, group), Fitness::Fit | Fitness::Demoted)
     }
 
     /// Whether this replica should take the vote of a partner that is stopping.
@@ -51,11 +62,14 @@ impl PeerSnapshot {
         }
     }
 
-    /// Whether a lone leader can promote its partner without having to drop it again soon.
+    /// Whether a lone leader can promote its partner without having to drop it again soon. A full partner stays
+    /// out even if the leader is full too: only alone can the leader commit the deletions that free both.
     pub(crate) fn may_rejoin(&self, group: GroupId, partner: ReplicaId) -> bool {
+        let is_urgent = !self.can_continue_alone(group);
         !self.is_stopping(partner)
-            && !self.reach.just_returned.contains(&partner)
+            && (is_urgent || !self.reach.just_returned.contains(&partner))
             && !self.holds_up_pair(group, partner)
+            && self.replica_fitness(partner, group).stores_records()
     }
 
     fn is_stopping(&self, disk: ReplicaId) -> bool {
@@ -66,5 +80,5 @@ impl PeerSnapshot {
 /// A lone replica must store new records, and later read them for its partner. Otherwise only a disk that is
 /// about to be replaced would have them.
 fn serves_alone(fitness: Fitness) -> bool {
-    fitness.stores_records() && fitness != Fitness::Unreadable
+    fitness.stores_records() && (fitness != Fitness::Unreadable || planted("unreadable-goes-alone"))
 }

@@ -27,6 +27,8 @@ pub(crate) struct Reach {
     pub(crate) just_returned: BTreeSet<ReplicaId>,
     /// Processes that have announced their stop, which may include this one.
     pub(crate) stopping: BTreeSet<ReplicaId>,
+    /// Partners that have kept the writes of pairs waiting for long, although no node reports a fault.
+    pub(crate) slow: BTreeSet<ReplicaId>,
 }
 
 /// All nodes at one moment, this one included.

@@ -1,5 +1,6 @@
 //! The conditions of single log directories.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use super::super::disk::DiskReport;
@@ -17,6 +18,8 @@ const PROMPT_BELOW: u32 = 4;
 pub(super) struct DirCheck {
     /// For how many samples the primary has been prompt.
     prompt_for: u32,
+    /// The numbers of the directories in which a read has failed.
+    pub(super) unreadable: BTreeSet<usize>,
 }
 
 impl DirCheck {
@@ -28,11 +31,13 @@ impl DirCheck {
         );
         let wait = |sample: &DiskSample| sample.read_wait.max(sample.storing_wait());
         self.prompt_for = if wait(&worst) < PROMPT_BELOW { self.prompt_for.saturating_add(1) } else { 0 };
+        self.unreadable.extend(worst.has_failed_read.then_some(broker.dirs().primary().number));
         for dir in broker.dirs().online().skip(1) {
             let sample = dir.env.disk_meter().sample();
             if INTERVAL * wait(&sample) >= timeout && self.prompt_for > 2 * PROMPT_BELOW {
                 dir.fatal.report(format!("it has not responded for {} s", timeout.as_secs()));
             }
+            self.unreadable.extend(sample.has_failed_read.then_some(dir.number));
             worst = worst.worse(sample);
         }
         worst

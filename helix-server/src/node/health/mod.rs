@@ -147,7 +147,7 @@ impl Checker {
         let metadata =
             self.behind_checks >= BEHIND_AFTER || (is_stalled && fresh.iter().any(|it| it.can_take_over));
 
-        let mut view = HealthView::default();
+        let mut view = HealthView { unreadable_dirs: self.dirs.unreadable.clone(), ..HealthView::default() };
         add_node(&mut view, broker, (broker.node(), me), &own);
         add_others(&mut view, broker, received);
         let stalls = Stalls { disk: is_stalled || reads, reads, metadata };
@@ -160,6 +160,9 @@ impl Checker {
         self.symptoms
             .add_link(broker.health().take_replication_wait_ms(), self.sent_bytes.saturating_sub(before));
         self.symptoms.add_disk(self.dirs.sample(broker));
+        if !self.symptoms.is_unreadable() {
+            self.dirs.unreadable.clear();
+        }
         let healthy = others.iter().filter(|it| it.can_take_over && fitness_of(&it.findings) == Fitness::Fit);
         let healthy = Vec::from_iter(healthy.map(|it| (it.disk_latency_ms, it.link_latency_ms)));
         self.symptoms.compare_traffic(&Vec::from_iter(others.iter().map(|it| it.traffic)));
