@@ -16,12 +16,13 @@ use crate::format::meta::EntryMeta;
 use crate::paging::lookup::first_range;
 use crate::paging::page::Wanted;
 use crate::paging::{Pages, page_at};
+use crate::payload::Payload;
 use crate::range::Range;
 use crate::reader;
-use crate::record::{Record, RecordKind, StoredRecord};
+use crate::record::{Bounds, Record, RecordKind, StoredRecord};
 use crate::recovered::DamagedRange;
 use crate::shared::WalShared;
-use crate::types::{GroupId, LogIndex, Lsn};
+use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
 
 /// The content of a group's log at one index.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,15 @@ enum Found {
     Entry(Range, Option<EntryMeta>),
     /// A hole, and the range after it.
     Hole(Hole, Range),
+}
+
+/// What takes the place of damaged entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// The same entries, from another replica.
+    Original,
+    /// Entries with the same terms and offsets, but other payloads.
+    Substitute,
 }
 
 /// The damaged entries from `from` on, up to the end of a hole or of the group's entries in one segment.
@@ -87,6 +97,67 @@ fn look(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Found, Re
     })
 }
 
+/// The index entry of an entry, unless that is damaged too.
+fn meta_at(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Option<EntryMeta>, RepairError> {
+    Ok(match look(shared, group, index)? {
+        Found::Entry(_, meta) => meta,
+        Found::Hole(..) => None,
+    })
+}
+
+/// What is known of damaged entries, as records without payloads. Of consecutive entries whose offsets are
+/// unknown, the last one gets all offsets.
+pub(crate) fn outline(
+    shared: &WalShared,
+    log: Bounds,
+    range: DamagedRange,
+) -> Result<Vec<Record>, RepairError> {
+    let group = range.group;
+    let (first, mut prev_term, mut base_offset) = start_of_outline(shared, log, range)?;
+    let mut records = Vec::new();
+    for index in (first.0..=range.last.0).map(LogIndex) {
+        let meta = meta_at(shared, group, index)?;
+        let end = match meta {
+            Some(meta) => meta.next_offset(),
+            None if index == log.last_index => log.next_offset,
+            None => meta_at(shared, group, index.next())?.map_or(base_offset, |next| next.base_offset),
+        };
+        let term = match reader::term_at(shared, group, index) {
+            Err(ReadError::Damaged { .. }) => prev_term,
+            term => term?.unwrap_or(prev_term),
+        };
+        let offset_count = end.0.checked_sub(base_offset.0).and_then(|count| u32::try_from(count).ok());
+        records.push(Record {
+            group,
+            kind: RecordKind::Entry { tag: 0 },
+            index,
+            term,
+            prev_term,
+            base_offset,
+            offset_count: offset_count.ok_or(RepairError::Mismatch("their offsets fit into no entry"))?,
+            max_timestamp_ms: meta.map_or(-1, |meta| meta.max_timestamp_ms),
+            payload: Payload::empty(),
+        });
+        (prev_term, base_offset) = (term, end);
+    }
+    Ok(records)
+}
+
+/// The first entry of the range, or an earlier one whose index entry is lost too. Also returns the term and the
+/// offset that it follows.
+fn start_of_outline(
+    shared: &WalShared,
+    log: Bounds,
+    range: DamagedRange,
+) -> Result<(LogIndex, Term, Offset), RepairError> {
+    for index in (log.start_index.0 + 1..range.first.0).rev().map(LogIndex) {
+        if let Some(meta) = meta_at(shared, range.group, index)? {
+            return Ok((index.next(), meta.term, meta.next_offset()));
+        }
+    }
+    Ok((log.start_index.next(), log.start_term, log.start_offset))
+}
+
 /// Writes those of these consecutive entries that are damaged here. Returns their number.
 ///
 /// Terms prove that they are the original entries: two logs with the same term at an index agree on that
@@ -95,6 +166,7 @@ fn look(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Found, Re
 pub(crate) fn repair(
     shared: &WalShared,
     records: &[Record],
+    content: Content,
     sync: &dyn Fn() -> Result<(), AppendError>,
 ) -> Result<u64, RepairError> {
     let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(0) };
@@ -103,7 +175,7 @@ pub(crate) fn repair(
     let mut planned = Vec::new();
     for record in records {
         let found = look(shared, group, record.index)?;
-        if let Some(lsn) = lsn_for(shared, record, &found)? {
+        if let Some(lsn) = lsn_for(shared, record, content, &found)? {
             planned.push(PlannedEntry { record, found, lsn });
         }
     }
@@ -181,17 +253,23 @@ fn check_chain(records: &[Record]) -> Result<(), RepairError> {
 }
 
 /// The LSN of the damaged entry that `record` replaces. `None` if that entry is intact.
-fn lsn_for(shared: &WalShared, record: &Record, found: &Found) -> Result<Option<Lsn>, RepairError> {
+fn lsn_for(
+    shared: &WalShared,
+    record: &Record,
+    content: Content,
+    found: &Found,
+) -> Result<Option<Lsn>, RepairError> {
     match found {
         Found::Entry(range, Some(meta)) => {
             if damage::is_whole(shared, range.segment, meta)? {
                 return Ok(None);
             }
+            let has_same_content = meta.max_timestamp_ms == record.max_timestamp_ms
+                && u64::from(meta.payload_len) == record.payload.len() as u64;
             let same = meta.term == record.term
                 && meta.base_offset == record.base_offset
                 && meta.offset_count == record.offset_count
-                && meta.max_timestamp_ms == record.max_timestamp_ms
-                && u64::from(meta.payload_len) == record.payload.len() as u64;
+                && (has_same_content || content == Content::Substitute);
             if same {
                 Ok(Some(meta.lsn))
             } else {

@@ -26,7 +26,7 @@ use crate::reclaim::{self, ReclaimLimits, ReclaimReport, Reclaimer};
 use crate::record::{Bounds, Durability, Record, StoredRecord};
 use crate::recovered::{DamagedRange, Recovered};
 use crate::recovery::recover;
-use crate::repair;
+use crate::repair::{self, Content};
 use crate::scratch::Scratch;
 use crate::scrub::{self, ScrubCursor, ScrubReport};
 use crate::search;
@@ -523,7 +523,20 @@ impl Wal {
     /// because terms prove that the entries are the original ones. Returns how many were written, durably.
     /// Blocks on the disk; must not be called from a completion.
     pub fn repair(&self, entries: &[Record]) -> Result<u64, RepairError> {
-        repair::repair(self.shared(), entries, &|| self.sync_now())
+        repair::repair(self.shared(), entries, Content::Original, &|| self.sync_now())
+    }
+
+    /// The terms, offsets and timestamps of damaged entries, as records without payloads. An unknown timestamp is
+    /// -1. Blocks on the disk.
+    pub fn outline_damage(&self, range: DamagedRange) -> Result<Vec<Record>, RepairError> {
+        let log = self.bounds(range.group).ok_or(ReadError::UnknownGroup(range.group))?;
+        repair::outline(self.shared(), log, range)
+    }
+
+    /// Like [`Wal::repair`], for entries that no replica has any more. The substitutes need the terms and offsets
+    /// of [`Wal::outline_damage`], and may have any payloads.
+    pub fn replace_damaged(&self, substitutes: &[Record]) -> Result<u64, RepairError> {
+        repair::repair(self.shared(), substitutes, Content::Substitute, &|| self.sync_now())
     }
 
     /// Begins to write a new group of about `bytes` into a file of its own; appends do not wait for it. Everything

@@ -16,8 +16,9 @@ use super::errors;
 use crate::broker::Broker;
 use crate::broker::delete_records::LogStartMove;
 use crate::controller::internal_topics;
-use crate::ops::compaction_report::{REPAIR_TAG, Repaired};
+use crate::ops::compaction_report::{REPAIR_TAG, RepairRequest, Repaired};
 use crate::partition::log_start_request::DeleteRecordsError;
+use crate::shard::repair::lost_entries::LostEntries;
 
 /// The log start in the response for a partition that was not changed.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -64,16 +65,28 @@ pub(super) async fn handle(context: &mut Context, request: DeleteRecordsRequest)
 
 /// `topics drop-damaged`, which needs the same right.
 async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> Result<Repaired, String> {
-    let request = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    let request: RepairRequest = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let first = requested.first().and_then(|topic| Some((&topic.name, topic.partitions.first()?.0)));
     let (topic, index) = first.ok_or("you need the right Delete on the topic")?;
     let view = broker.leading_view(topic, index, -1).map_err(|_| "its leader has changed: try again")?;
-    if view.compactable().is_none() {
-        return Err("it has never been compacted: use `topics delete-records` to get past damage".to_owned());
-    }
+
     let image = broker.image();
     let partition =
         image.topic_named(topic).and_then(|it| it.partitions.get(index as usize)).ok_or("it was deleted")?;
+    if view.compactable().is_none() {
+        // A drain is how an operator gives up a dead node.
+        let is_asked =
+            |node: &_| *node != broker.node() && (!image.is_draining(*node) || broker.is_running(*node));
+        let lost = LostEntries {
+            repairs: broker.repairs(),
+            group: view.group,
+            numbering: image.epoch_numbering(view.group),
+            others: image.holders(partition).map(|place| place.node).filter(is_asked).collect(),
+            is_dry_run: request.is_dry_run,
+        };
+        let _turn = broker.budgets().costly_search.acquire(1).await;
+        return lost.drop_some(request.from..view.high_watermark()).await.map_err(|error| error.to_string());
+    }
     let until = Instant::now() + STANDING_TIMEOUT;
     let ask = async |node| {
         (node, !broker.parts.leader_requests.standings(node, vec![view.group], until).await.is_empty())

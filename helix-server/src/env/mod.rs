@@ -327,6 +327,14 @@ impl Env {
         }
     }
 
+    /// Reports the substitutes of damaged entries to the observer, if there is one.
+    pub(crate) fn show_substitutes(&self, group: GroupId, records: &[helix_wal::Record]) {
+        if let Some(observer) = &self.observer {
+            let entries = records.iter().flat_map(crate::entry::from_record);
+            entries.for_each(|entry| observer.observe_substitute(group, &entry));
+        }
+    }
+
     /// Whether there is an observer. Only simulations have one.
     pub(crate) fn is_observed(&self) -> bool {
         self.observer.is_some()

@@ -117,4 +117,8 @@ pub enum Event<'a> {
 pub trait Observer: Send + Sync + 'static {
     /// Something happened to the replica of `group`.
     fn observe(&self, group: GroupId, event: &Event<'_>);
+
+    /// An operator has given up a damaged entry, and this one takes its place.
+    #[doc(hidden)]
+    fn observe_substitute(&self, _group: GroupId, _entry: &Entry<Command>) {}
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use helix_raft::{GroupId, ReplicaId};
 
+use super::force_repair;
 use super::takeover::given_up;
 use super::takeover::{Hosted, forced};
 use crate::broker::Broker;
@@ -62,6 +63,9 @@ impl Recovery {
                 );
                 continue;
             }
+            if let Some(partition) = hosted.get(&status.group) {
+                attend_to_disks(&broker, &request, partition, &status, &mut report).await;
+            }
             let assigned = match hosted.get(&status.group) {
                 Some(partition) => partition.assigned(),
                 None => running.iter().map(|place| place.replica).collect(),
@@ -100,6 +104,27 @@ impl Recovery {
         }
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
+    }
+}
+
+/// Corruption here, or the offline directory of the other one of two replicas, keeps any election from succeeding.
+async fn attend_to_disks(
+    broker: &Broker,
+    request: &RecoverRequest,
+    partition: &Hosted,
+    status: &ReplicaStatus,
+    report: &mut GroupReport,
+) {
+    if let Some(damage) = status.damage.filter(|_| broker.running_leader(status.group).is_none()) {
+        report.led_by = None;
+        return force_repair::answer(broker, request, partition, damage, report).await;
+    }
+    let offline =
+        partition.replicas.iter().find(|place| broker.health().is_offline(place.replica, status.group));
+    if let Some(ReplicaAssignment { node, .. }) = offline.filter(|_| report.waits() && status.voters <= 2) {
+        let advice =
+            format!("its log directory on node {node} is offline: see `helix-server cluster health`");
+        report.forced = Some(Forced::Refused(advice));
     }
 }
 

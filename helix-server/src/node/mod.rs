@@ -18,6 +18,7 @@ mod engine;
 mod erasure;
 mod events;
 pub mod force_election;
+mod force_repair;
 mod foreign_peers;
 mod hand_over;
 mod health;

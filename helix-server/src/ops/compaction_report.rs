@@ -31,7 +31,7 @@ pub struct CompactionReport {
 /// reason.
 pub(crate) const REPAIR_TAG: i32 = 0x4858;
 
-/// Asks a leader to drop the damaged records in the next stretch of a compacted partition.
+/// Asks a leader to drop the damaged records in the next stretch of a partition.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct RepairRequest {
     pub(crate) from: i64,

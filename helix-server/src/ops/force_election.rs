@@ -87,7 +87,7 @@ pub enum ReplicaState {
     Sound,
     /// Its log may lack acknowledged entries.
     Recovering,
-    /// An entry of its log is damaged. It is out of service until another node has sent that entry.
+    /// It is out of service, because an entry of its log is damaged, or its log directory is offline.
     AwaitsRepair,
     /// Its log is being reset; it continues with an empty one.
     BeginsAnew,
@@ -106,9 +106,7 @@ impl fmt::Display for ReplicaState {
         f.write_str(match self {
             Self::Sound => "is sound",
             Self::Recovering => "is recovering",
-            Self::AwaitsRepair => {
-                "is out of service: an entry of its log is damaged and must be restored from another node"
-            }
+            Self::AwaitsRepair => "is out of service: its log can't be read",
             Self::BeginsAnew => "is out of service: its log is being reset",
         })
     }
@@ -213,8 +211,9 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
         }
         return Ok(is_done(request, &response));
     }
-    let mut open =
-        response.groups.iter().filter(|report| report.waits() && !report.is_left_alone()).peekable();
+    // A refusal has its own advice.
+    let is_refused = |report: &GroupReport| matches!(report.forced, Some(Forced::Refused(_)));
+    let mut open = response.groups.iter().filter(|report| report.waits() && !is_refused(report)).peekable();
     if !request.force && open.peek().is_none() {
         return Ok(false);
     }

@@ -29,6 +29,7 @@ pub(crate) mod reader;
 pub mod retention;
 pub(crate) mod segments;
 pub mod slices;
+pub(crate) mod substitute;
 pub mod table;
 pub(crate) mod tier_status;
 pub mod transactions;

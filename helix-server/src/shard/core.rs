@@ -313,9 +313,10 @@ impl Shard {
                 self.guarded(group, |shard| shard.on_first_kept_found(group, generation, index, base_offset));
             }
             ShardMessage::Repaired { group } => self.guarded(group, |shard| shard.on_repaired(group)),
-            ShardMessage::NotRepaired { group, index } => {
-                self.guarded(group, |shard| shard.on_not_repaired(group, index));
+            ShardMessage::NotRepaired { group, index, lacking } => {
+                self.guarded(group, |shard| shard.on_not_repaired(group, index, &lacking));
             }
+            ShardMessage::CutLog(group, index) => self.guarded(group, |shard| shard.cut_log(group, index)),
             ShardMessage::MarkedRecovering { group } => {
                 self.guarded(group, |shard| shard.on_marked_recovering(group));
             }

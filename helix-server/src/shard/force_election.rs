@@ -52,6 +52,7 @@ impl Shard {
                 membership: status.membership,
             }),
             forced,
+            damage: None,
         })
     }
 
@@ -83,7 +84,7 @@ impl Shard {
                 };
                 Forced::Refused(advice.to_owned())
             };
-            let forced = (force && leader.is_none()).then(refused);
+            let forced = (self.context.dirs.is_offline(group) || (force && leader.is_none())).then(refused);
             Some(ReplicaStatus {
                 group,
                 leader,
@@ -93,6 +94,7 @@ impl Shard {
                 replica,
                 standing: None,
                 forced,
+                damage: self.damage_of(group),
             })
         };
         self.replicas.hosted().filter_map(status).collect()

@@ -125,8 +125,10 @@ pub(crate) enum ShardMessage {
     Tier(Arc<PartitionView>, TierMessage),
     /// Damaged entries of a group have been repaired.
     Repaired { group: GroupId },
-    /// No reachable node has the damaged entry of a group at this index.
-    NotRepaired { group: GroupId, index: Index },
+    /// No reachable node has the damaged entry of a group at this index. These nodes have said so.
+    NotRepaired { group: GroupId, index: Index, lacking: Vec<NodeId> },
+    /// An operator lets a replica give up its log from the damaged entry at this index on.
+    CutLog(GroupId, Index),
     /// The node's state file records that a group's log is suspect. The log is to be reset, or truncated
     /// before a damaged entry.
     MarkedRecovering { group: GroupId },
@@ -311,6 +313,23 @@ pub(crate) struct ReplicaStatus {
     pub(crate) standing: Option<Standing>,
     /// The outcome, if an election was to be forced.
     pub(crate) forced: Option<Forced>,
+    pub(crate) damage: Option<Damage>,
+}
+
+/// The damage that keeps a replica out of service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    /// Without a repair, the log ends before this entry, and a leader sends the rest.
+    Entry(Index),
+    /// No other replica votes, so the log must keep all but this entry.
+    EntryOfOnlyCopy(Index),
+    /// The log lacks the state with which it begins, or contradicts itself. There is no other replica.
+    WholeLog,
+}
+
+impl Damage {
+    /// The index that a replica awaits while its whole log is unusable. No entry has it.
+    pub(crate) const WHOLE_LOG: Index = Index::ZERO;
 }
 
 /// The replication status of a group, as seen by its leader.
@@ -600,8 +619,8 @@ impl Shards {
     }
 
     /// No reachable node has a damaged entry. A node that is down may still have it.
-    pub(crate) fn not_repaired(&self, group: GroupId, index: Index) {
-        self.send(group, ShardMessage::NotRepaired { group, index });
+    pub(crate) fn not_repaired(&self, group: GroupId, index: Index, lacking: Vec<NodeId>) {
+        self.send(group, ShardMessage::NotRepaired { group, index, lacking });
     }
 
     /// The status of these groups, or of all. With `force`, groups without a leader start elections.

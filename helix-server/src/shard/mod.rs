@@ -13,6 +13,7 @@ pub(crate) mod compaction;
 mod configure;
 mod copy;
 mod core;
+mod damage;
 mod directories;
 mod diverged;
 mod diverged_file;

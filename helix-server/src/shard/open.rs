@@ -26,8 +26,7 @@ use crate::shard::clean_section::opened_section;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
 use crate::shard::life_cycle::{AtDamage, Origin, ReplicaEvent};
-use crate::shard::mailbox::WantedPartition;
-use crate::shard::pair_state::Pairs;
+use crate::shard::mailbox::{Damage, WantedPartition};
 use crate::shard::record::{Assignment, Contents, Prepared, TopicSettings};
 use crate::shard::replica::{Machine, Replica};
 use crate::shard::stage::Stage;
@@ -126,6 +125,9 @@ impl Shard {
             _ => self.recovered.remove(&group),
         };
         if self.context.unusable.contains(&group) && !self.has_been_open(group) {
+            if at_damage == AtDamage::Wait && group != METADATA_GROUP && self.is_only_replica(group) {
+                return self.await_repair(group, recovered, Damage::WHOLE_LOG);
+            }
             return self.reset_at_start(group);
         }
         let (mut prepared, applied) = self.restore(group, recovered.as_ref())?;
@@ -134,14 +136,21 @@ impl Shard {
             Some(found) => self.load_log(group, options, found.bounds, applied, track),
             None => Ok(None),
         };
+        let members = newest_membership(options);
+        let is_sole_voter = members.is_sole_voter(self.context.me) && members.lone_voter().is_none();
+        self.replicas.record_mut(group).is_sole_voter = is_sole_voter;
         match damaged {
             Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
-            Ok(Some(index)) if at_damage == AtDamage::Truncate => self.truncate(group, prepared, index),
-            Ok(Some(index)) | Err(Unreadable::NotNow(index)) => {
-                if let Some(recovered) = recovered {
-                    self.replicas.record_mut(group).contents = Contents::Recovered(Box::new(recovered));
-                }
-                self.try_change_state(group, ReplicaEvent::EntryUnreadable(index))
+            Ok(Some(index)) if is_sole_voter && group == METADATA_GROUP => Err(format!(
+                "entry {index} is damaged and no other replica has it: nothing after it can be applied"
+            )),
+            Err(Unreadable::NotNow(index)) => self.await_repair(group, recovered, index),
+            Ok(Some(index)) if at_damage == AtDamage::Wait => self.await_repair(group, recovered, index),
+            // With a part of its log, a former sole voter would elect itself.
+            Ok(Some(_)) if is_sole_voter => self.reset_at_start(group),
+            Ok(Some(index)) => self.truncate(group, prepared, index),
+            Err(Unreadable::Damaged(index)) if at_damage == AtDamage::Wait && group != METADATA_GROUP => {
+                self.await_repair(group, recovered, index)
             }
             Err(Unreadable::Damaged(index)) => {
                 warn!(%group, %index, "the term of a damaged entry is unknown: resetting this replica");
@@ -149,6 +158,18 @@ impl Shard {
             }
             Err(Unreadable::Other(reason)) => Err(reason),
         }
+    }
+
+    fn await_repair(
+        &mut self,
+        group: GroupId,
+        recovered: Option<RecoveredGroup>,
+        index: Index,
+    ) -> Result<(), String> {
+        if let Some(recovered) = recovered {
+            self.replicas.record_mut(group).contents = Contents::Recovered(Box::new(recovered));
+        }
+        self.try_change_state(group, ReplicaEvent::EntryUnreadable(index))
     }
 
     /// What the start of the node has found out about a log no longer holds once the replica has been open.
@@ -238,40 +259,6 @@ impl Shard {
         self.try_change_state(group, event)
     }
 
-    /// A replica with a damaged entry after its checkpoint stays out of service until the entry has been
-    /// repaired, or no reachable node has it.
-    pub(super) fn request_repair(&self, group: GroupId, damaged: Index) {
-        warn!(%group, index = %damaged, "cannot read an entry after the last checkpoint: this replica opens once the entry is readable or repaired from another node");
-        self.context.repairs.report(group, damaged);
-    }
-
-    /// No reachable node has a damaged entry. If the replica waits for this entry, its log is truncated
-    /// before it.
-    pub(super) fn on_not_repaired(&mut self, group: GroupId, index: Index) {
-        self.transfer_over_damage(group, index);
-        if group == METADATA_GROUP {
-            self.trim_over_damage(index);
-        }
-        self.list_pairs();
-        if !self.awaits_partner(group) {
-            self.change_state(group, ReplicaEvent::NotRepaired(index));
-        }
-    }
-
-    /// Whether a pair's log must stay whole: it may be the only copy of later entries, and an absent replica
-    /// may have the damaged one. During a reassignment, that may be a replica that is leaving.
-    fn awaits_partner(&self, group: GroupId) -> bool {
-        let Pairs { image, enabled, .. } = &self.pairs;
-        let targets = self.replicas.targets(group);
-        let awaits_target = targets.len() == 2 && targets.iter().any(|disk| !self.peers.is_present(*disk));
-        // A replaced disk never returns, and a drain is how the operator gives up a dead node.
-        let may_return = |disk| image.broker_of_replica(disk).is_some_and(|it| !image.is_draining(it.node));
-        let before = image.moves().of(group).map(|one| &one.before).filter(|before| before.len() == 2);
-        let mut leaving = before.into_iter().flatten().map(|place| place.replica);
-        let awaits_leaving = leaving.any(|disk| may_return(disk) && !self.peers.is_present(disk));
-        enabled.contains_key(&group) && (awaits_target || awaits_leaving)
-    }
-
     /// The durability that entries of a group need, before its topic's configuration is applied.
     pub(super) fn required_of(&self, group: GroupId) -> Durability {
         if group == METADATA_GROUP { Durability::Synced } else { self.context.required }
@@ -328,14 +315,8 @@ impl Shard {
         let after = self.scan(group, applied, options.last_index, track)?;
         options.memberships = after.memberships;
         options.tail = after.tail.into();
-        let membership = newest_membership(options);
-        let sole = membership.is_sole_voter(self.context.me);
+        let sole = newest_membership(options).is_sole_voter(self.context.me);
         if let Some(damaged) = after.damaged {
-            if sole && membership.lone_voter().is_none() {
-                return Err(Unreadable::Other(format!(
-                    "entry {damaged} is damaged and no other replica has it: nothing after it can be applied"
-                )));
-            }
             options.last_index = damaged.prev();
             options.last_term = match options.tail.last() {
                 Some(last) => last.term,

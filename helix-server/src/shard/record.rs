@@ -23,6 +23,8 @@ pub(super) struct ReplicaRecord {
     pub(super) contents: Contents,
     /// Whether the replica's records are being saved in a file, before a forced takeover replaces them.
     pub(super) is_being_saved: bool,
+    /// Whether the replica was the only voter where its readable log ends. The lone one of a pair is not meant.
+    pub(super) is_sole_voter: bool,
 }
 
 /// What the metadata says about a replica.
@@ -71,6 +73,7 @@ impl ReplicaRecord {
             state: State::Absent,
             contents: Contents::Nothing,
             is_being_saved: false,
+            is_sole_voter: false,
         }
     }
 

@@ -5,6 +5,8 @@
 //! accepts only entries that it can prove to be the same. Entries that no node has stay damaged and are not
 //! served. The task requests them again later, because a node that has them may be down.
 
+pub(crate) mod lost_entries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +28,7 @@ use crate::ids::NodeId;
 use crate::log_dirs::LogDirs;
 use crate::ops::metrics::Metrics;
 use crate::partition::reader::clean_section::CLEAN_SECTION_INDEX;
+use crate::partition::substitute;
 use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::RepairMessage;
@@ -75,9 +78,18 @@ struct Inner {
 #[derive(PartialEq, Eq)]
 enum Outcome {
     Readable,
-    Damaged,
+    /// With the nodes that certainly lack the entries.
+    Damaged(Vec<NodeId>),
     /// The disk fails to read. That may pass, so nothing is truncated or given up.
     Unreadable,
+}
+
+/// Why a node has not repaired entries.
+#[derive(PartialEq, Eq)]
+enum NoRepair {
+    LacksThem,
+    /// It has not responded, or this node can't store them now.
+    MayHaveThem,
 }
 
 /// The entries that a node has of those requested.
@@ -193,10 +205,15 @@ impl Repairs {
         permit: Option<ReceivePermit>,
     ) {
         let (repairs, Self { inner }) = (self.clone(), self.clone());
-        let env = inner.parts.env.clone();
+        // After an empty response, the other node may give up its entries.
+        if inner.parts.dirs.is_offline(group) {
+            return;
+        }
+        let dir = inner.parts.dirs.of_group(group);
+        let (env, permit) = (dir.env.clone(), dir.lend(permit));
         env.spawn_blocking(move || {
             let _permit = permit;
-            let entries = read_available(&repairs, group, first, last);
+            let Some(entries) = read_available(&repairs, group, first, last) else { return };
             debug!(%group, %first, %last, %from, available = entries.len(), "another node requests entries that are damaged there");
             inner.parts.cluster.send_repair(from, &RepairMessage::Answer { id, entries });
         });
@@ -219,11 +236,9 @@ impl Repairs {
                 }
                 let attempts = attempts.entry(place).or_default();
                 *attempts += 1;
-                if outcome == Outcome::Unreadable {
-                    continue;
-                }
+                let Outcome::Damaged(lacking) = outcome else { continue };
                 if *attempts >= SHORT_PAUSE_ATTEMPTS {
-                    self.inner.parts.shards.not_repaired(group, index);
+                    self.inner.parts.shards.not_repaired(group, index, lacking);
                 }
                 if *attempts == SHORT_PAUSE_ATTEMPTS {
                     warn!(%group, %index, "no reachable node has the damaged entries; they are not served until they can be repaired");
@@ -271,12 +286,12 @@ impl Repairs {
             Some(Err(ReadError::UnknownGroup(_))) => return Outcome::Readable,
             Some(Err(error)) => {
                 warn!(%group, %error, "cannot determine which entries are damaged");
-                return Outcome::Damaged;
+                return Outcome::Damaged(Vec::new());
             }
-            None => return Outcome::Damaged,
+            None => return Outcome::Damaged(Vec::new()),
         };
         for range in damaged {
-            if !self.repair_range(group, range).await {
+            if let Err(lacking) = self.repair_range(group, range).await {
                 let (wal, next) =
                     (self.inner.parts.dirs.of_group(group).wal.clone(), range.last.to_raft().next().to_wal());
                 let end = self
@@ -284,7 +299,7 @@ impl Repairs {
                     .await
                     .flatten();
                 self.inner.beyond_repair.lock().insert(group, end.map(|offset| offset.0 as i64));
-                return Outcome::Damaged;
+                return Outcome::Damaged(lacking);
             }
         }
         Outcome::Readable
@@ -299,7 +314,7 @@ impl Repairs {
         };
         for range in ranges {
             let place = (group, range.first.to_raft());
-            if !copied.contains(&place) && self.repair_range(group, range).await {
+            if !copied.contains(&place) && self.repair_range(group, range).await.is_ok() {
                 copied.insert(place);
             }
         }
@@ -319,57 +334,78 @@ impl Repairs {
         }
     }
 
-    async fn repair_range(&self, group: GroupId, range: DamagedRange) -> bool {
+    /// Fails with the nodes that certainly lack the entries.
+    async fn repair_range(&self, group: GroupId, range: DamagedRange) -> Result<(), Vec<NodeId>> {
         let (first, last) = (range.first.to_raft(), range.last.to_raft());
-        let RepairParts { cluster, leaders, .. } = &self.inner.parts;
+        let (RepairParts { cluster, leaders, .. }, mut lacking) = (&self.inner.parts, Vec::new());
         for node in cluster.nodes_leader_first(leaders, group) {
             let mut next = first;
             while next <= last {
                 match self.repair_from(node, group, next, last).await {
-                    Some(through) => next = through.next(),
-                    None => break,
+                    Ok(through) => next = through.next(),
+                    Err(why) => {
+                        lacking.extend((why == NoRepair::LacksThem).then_some(node));
+                        break;
+                    }
                 }
             }
             if next > last {
                 info!(%group, %first, %last, %node, "repaired damaged entries");
                 self.inner.parts.metrics.entries_repaired(last.0 - first.0 + 1);
-                return true;
+                return Ok(());
             }
         }
-        false
+        Err(lacking)
     }
 
     /// Repairs entries `first ..= last` from one node. Returns the last entry that is repaired.
-    async fn repair_from(&self, node: NodeId, group: GroupId, first: Index, last: Index) -> Option<Index> {
+    async fn repair_from(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        first: Index,
+        last: Index,
+    ) -> Result<Index, NoRepair> {
         let mut records: Vec<Record> = Vec::new();
         loop {
             let next = records.last().map_or(first, |record| record.index.to_raft().next());
-            let response = self.request(node, group, next, last).await?;
+            let response = self.request(node, group, next, last).await.ok_or(NoRepair::MayHaveThem)?;
             if response.records.is_empty() {
-                return None;
+                return Err(NoRepair::LacksThem);
             }
             records.extend(
                 response.records.into_iter().map(|record| Record { group: group.to_wal(), ..record }),
             );
-            let through =
-                records.last().map(|record| record.index.to_raft()).filter(|through| *through <= last)?;
+            let through = records
+                .last()
+                .map(|record| record.index.to_raft())
+                .filter(|through| *through <= last)
+                .ok_or(NoRepair::MayHaveThem)?;
             let (wal, offered) = (self.inner.parts.dirs.of_group(group).wal.clone(), records.clone());
-            match self.blocking(move || wal.repair(&offered)).await? {
-                Ok(_) => return Some(through),
+            let store = move || match offered.iter().any(substitute::may_be_one) {
+                true => wal.replace_damaged(&offered),
+                false => wal.repair(&offered),
+            };
+            match self.blocking(store).await.ok_or(NoRepair::MayHaveThem)? {
+                Ok(_) => return Ok(through),
                 // The later entries may prove the earlier ones.
                 Err(RepairError::Unproven) if through < last => {}
                 Err(error) => {
                     warn!(%group, %first, %through, %node, %error, "the entries of another node do not repair the damage");
-                    return None;
+                    let are_others = matches!(error, RepairError::Mismatch(_) | RepairError::Unproven);
+                    return Err(if are_others { NoRepair::LacksThem } else { NoRepair::MayHaveThem });
                 }
             }
         }
     }
 
     async fn request(&self, node: NodeId, group: GroupId, first: Index, last: Index) -> Option<Response> {
+        let cluster = &self.inner.parts.cluster;
+        if cluster.replica_on(node).is_some_and(|disk| cluster.health().is_offline(disk, group)) {
+            return None;
+        }
         let until = Instant::now() + RESPONSE_TIMEOUT;
-        let send =
-            |id| self.inner.parts.cluster.send_repair(node, &RepairMessage::Ask { id, group, first, last });
+        let send = |id| cluster.send_repair(node, &RepairMessage::Ask { id, group, first, last });
         self.inner.calls.call(node, until, send).await
     }
 
@@ -381,26 +417,36 @@ impl Repairs {
 }
 
 /// Reads the first of these entries that this node has, each with its offset. They need not be committed,
-/// because the requesting node accepts only entries that it can prove to be its own.
+/// because the requesting node accepts only entries that it can prove to be its own. `None` if the disk doesn't
+/// tell now.
 fn read_available(
     repairs: &Repairs,
     group: GroupId,
     first: Index,
     last: Index,
-) -> Vec<(helix_wal::Offset, Entry<Command>)> {
-    let limit = ReadLimit { max_bytes: RESPONSE_BYTES, max_records: RESPONSE_RECORDS };
-    let stored =
-        match repairs.inner.parts.dirs.of_group(group).wal.read(group.to_wal(), first.to_wal(), limit) {
-            Ok(stored) => stored,
-            Err(error) => {
-                debug!(%group, %first, %error, "cannot read the entries that another node requests");
-                repairs.report_failed_read(&error);
-                return Vec::new();
-            }
-        };
-    stored
-        .iter()
-        .take_while(|stored| stored.record.index.0 <= last.0)
-        .map_while(|stored| Some((stored.record.base_offset, entry::from_record(&stored.record).ok()?)))
-        .collect()
+) -> Option<Vec<(helix_wal::Offset, Entry<Command>)>> {
+    let wal = &repairs.inner.parts.dirs.of_group(group).wal;
+    let read = |count: u64| {
+        let max_records = count.min(RESPONSE_RECORDS as u64) as usize;
+        wal.read(group.to_wal(), first.to_wal(), ReadLimit { max_bytes: RESPONSE_BYTES, max_records })
+    };
+    let stored = match read(last.0.saturating_sub(first.0).saturating_add(1)) {
+        // Later damage here must not hide the entries before it.
+        Err(ReadError::Damaged { index, .. }) if index.0 > first.0 => read(index.0 - first.0),
+        stored => stored,
+    };
+    let stored = match stored {
+        Ok(stored) => stored,
+        Err(error) => {
+            debug!(%group, %first, %error, "cannot read the entries that another node requests");
+            repairs.report_failed_read(&error);
+            return (!matches!(error, ReadError::Io(_))).then(Vec::new);
+        }
+    };
+    let wanted = stored.iter().take_while(|stored| stored.record.index.0 <= last.0);
+    Some(
+        wanted
+            .map_while(|stored| Some((stored.record.base_offset, entry::from_record(&stored.record).ok()?)))
+            .collect(),
+    )
 }

@@ -45,18 +45,13 @@ impl Shard {
     /// The log of a group on disk is unusable: resets the replica, and its leader sends it the log again.
     ///
     /// # Errors
-    /// If there is no other replica, or this one's vote is lost too.
+    /// If this is the only replica of the metadata, or its vote is lost too.
     pub(super) fn reset_at_start(&mut self, group: GroupId) -> Result<(), String> {
-        // The metadata group may have grown since it was founded, and a move leaves replicas behind.
-        let has_further = match group {
-            METADATA_GROUP => !self.context.cluster.nodes().is_empty(),
-            _ => self.context.image.load().moves().of(group).is_some(),
-        };
-        if !has_further && self.replicas.targets(group).iter().all(|replica| *replica == self.context.me) {
+        if group == METADATA_GROUP && self.is_only_replica(group) {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
-        let may_be_lone = self.may_be_lone(group);
+        let may_be_lone = self.may_be_lone(group) || self.may_have_only_copy(group);
         self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
         self.try_change_state(group, ReplicaEvent::LogUnusable)?;
         self.context.metrics.replica_reset();

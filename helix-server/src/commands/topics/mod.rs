@@ -39,7 +39,7 @@ enum Action {
     Delete(delete::DeleteArgs),
     /// Delete the records before an offset
     DeleteRecords(delete_records::DeleteRecordsArgs),
-    /// Delete the records of a compacted partition that are corrupt on all replicas, and keep the rest
+    /// Delete the records that are corrupt on all replicas, and keep the rest
     DropDamaged(drop_damaged::DropDamagedArgs),
 }
 

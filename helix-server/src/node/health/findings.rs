@@ -80,7 +80,8 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     });
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
-         lack them. Start the nodes that are down, or see \"Corrupt records\" in the manual.",
+         lack them. Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up \
+         only those records, and so does `helix-server recover` in a partition without a leader: see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );
     Some(Condition::RecordsDamaged.found(broker.node(), advice))

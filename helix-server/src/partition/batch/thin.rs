@@ -104,13 +104,22 @@ pub(crate) fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
 
 /// A batch without records or producer that covers one offset.
 pub(crate) fn empty_at(base_offset: i64, leader_epoch: i32) -> [u8; BATCH_HEADER_BYTES] {
+    empty_over(base_offset, 0, leader_epoch)
+}
+
+/// The same for several offsets.
+pub(crate) fn empty_over(
+    base_offset: i64,
+    last_offset_delta: i32,
+    leader_epoch: i32,
+) -> [u8; BATCH_HEADER_BYTES] {
     emptied(&BatchHeader {
         base_offset,
         length: 0,
         leader_epoch,
         checksum: 0,
         attributes: 0,
-        last_offset_delta: 0,
+        last_offset_delta,
         base_timestamp_ms: -1,
         max_timestamp_ms: -1,
         producer_id: -1,
