@@ -158,7 +158,7 @@ struct RunArgs {
     #[arg(long, value_name = "replication-only|fsync")]
     write_durability: Option<String>,
     /// Whether a node with a replaced, empty disk waits until no partition is changing its replicas, or joins
-    /// now [default: wait]
+    /// now. With now, an empty primary directory also takes over the other log directories [default: wait]
     #[arg(long, value_name = "wait|now")]
     replace_disk: Option<String>,
     /// The log level (error, warn, info, debug or trace), or a filter as in RUST_LOG [default: info]

@@ -17,8 +17,9 @@ use crate::paging::lookup::{first_range, in_page};
 use crate::paging::page::Wanted;
 use crate::range::Range;
 use crate::record::StoredRecord;
+use crate::recovered::RecoveredGroup;
 use crate::recovery::scan::scan;
-use crate::segment_reader::{Loaded, ReadMode, read_entries};
+use crate::segment_reader::{Loaded, ReadMode, read_entries, read_state};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
 
@@ -236,6 +237,20 @@ pub(crate) fn base_offset_at(
         Err(error) => return Err(error),
     };
     Ok(place.entries(shared, index, 1)?.first().map(|meta| meta.base_offset))
+}
+
+pub(crate) fn read_group(shared: &WalShared, group: GroupId) -> Result<RecoveredGroup, ReadError> {
+    let (bounds, states) = {
+        let all = shared.index.read();
+        let log = all.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
+        let states = [log.snapshot, log.checkpoint]
+            .map(|state| Some((Arc::clone(&all.segments.get(&state?.segment)?.segment), state?.meta)));
+        (log.bounds(), states)
+    };
+    let [snapshot, checkpoint] =
+        states.map(|state| state.map_or(Ok(None), |(segment, meta)| read_state(&segment, &meta)));
+    let snapshot = snapshot?;
+    Ok(RecoveredGroup { bounds, checkpoint: checkpoint?.or_else(|| snapshot.clone()), snapshot })
 }
 
 pub(crate) fn first_offset_after(

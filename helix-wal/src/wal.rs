@@ -24,7 +24,7 @@ use crate::reader::{self, ReadLimit};
 use crate::reclaim::sorting::SortEffort;
 use crate::reclaim::{self, ReclaimLimits, ReclaimReport, Reclaimer};
 use crate::record::{Bounds, Durability, Record, StoredRecord};
-use crate::recovered::{DamagedRange, Recovered};
+use crate::recovered::{DamagedRange, Recovered, RecoveredGroup};
 use crate::recovery::recover;
 use crate::repair::{self, Content};
 use crate::scratch::Scratch;
@@ -241,6 +241,11 @@ impl Wal {
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
         self.shared().index.read().groups.keys().copied().collect()
+    }
+
+    /// A group as a recovery would find it now. Its appends must have ended. Blocks on the disk.
+    pub fn read_group(&self, group: GroupId) -> Result<RecoveredGroup, ReadError> {
+        reader::read_group(self.shared(), group)
     }
 
     /// Entries from `from` on, without gaps. Returns at least one if it exists, whatever its size, and none

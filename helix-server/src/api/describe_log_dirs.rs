@@ -116,7 +116,7 @@ fn by_directory(
     requested: Option<&HashMap<&str, HashSet<i32>>>,
     extra: &Extra,
 ) -> Vec<Vec<DescribeLogDirsTopic>> {
-    let mut all = vec![Vec::new(); broker.dirs().all().len()];
+    let mut all = vec![Vec::new(); broker.dirs().numbers().len()];
     for topic in image.topics() {
         let numbers = match requested.map(|requested| requested.get(topic.name.as_str())) {
             Some(None) => continue,
@@ -148,7 +148,7 @@ fn copies(broker: &Broker, group: GroupId, extra: &Extra) -> [Option<(usize, Des
     let current = match (&view, dirs.locate(group)) {
         (Some(view), _) => Some((view.dir(), describe(broker, view, extra))),
         // A replica is closed for a moment at the end of its move.
-        (None, Location::Online(dir)) => Some((dir, describe_files(&dirs.all()[dir], group, None))),
+        (None, Location::Online(dir)) => Some((dir, describe_files(dirs.get(dir), group, None))),
         (None, _) => None,
     };
     let is_elsewhere = |dir: &&Arc<LogDir>| current.as_ref().is_none_or(|(number, _)| *number != dir.number);

@@ -169,7 +169,7 @@ pub(super) async fn on_disk<T: Send + 'static>(
 ) -> Result<T, Abandoned> {
     let reading = async move {
         let mut threads = Vec::new();
-        for dir in &broker.dirs().all()[1..] {
+        for dir in broker.dirs().all().skip(1) {
             if dirs.contains(&dir.number) {
                 threads.push(dir.env.dir_thread().await);
             }
@@ -253,7 +253,7 @@ impl Reading {
         };
         let on_disk = Vec::from_iter(self.reads[self.results.len()..].iter().filter(is_in_log));
         let views: FxHashMap<_, _> = on_disk.iter().map(|it| (it.view.group.to_wal(), &it.view)).collect();
-        let plans = dirs.all().iter().map(|dir| {
+        let plans = dirs.all().map(|dir| {
             let here = on_disk.iter().filter(|read| read.view.dir() == dir.number);
             let count = here.clone().count();
             let share = |bytes: usize| bytes.saturating_mul(count).div_ceil(on_disk.len().max(1));

@@ -464,8 +464,7 @@ impl LeaderRequests {
                 .then_some((view.dir(), (group, (leadership.epoch, log_start))))
         };
         let found = join_all(groups.into_iter().map(confirmed)).await;
-        let synced =
-            join_all(self.shared.tier.dirs.all().iter().map(|dir| dir.sync()).collect::<Vec<_>>()).await;
+        let synced = join_all(self.shared.tier.dirs.all().map(|dir| dir.sync()).collect::<Vec<_>>()).await;
         found.into_iter().flatten().filter(|(dir, _)| synced[*dir].is_ok()).map(|(_, it)| it).collect_map()
     }
 

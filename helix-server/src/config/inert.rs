@@ -119,6 +119,10 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
+        why: "it only chooses the primary directory of a new node, if it names one of `log.dirs`",
+        properties: &[fixed("metadata.log.dir", String)],
+    },
+    InertGroup {
         why: "only moves are throttled, by helix.move.bytes.per.second",
         properties: &[
             fixed("alter.log.dirs.replication.quota.window.num", Int),
@@ -148,7 +152,6 @@ pub(super) static INERT: &[InertGroup] = &[
             fixed("internal.metadata.log.segment.bytes", Int),
             fixed("internal.metadata.max.batch.size.in.bytes", Int),
             fixed("internal.metadata.max.fetch.size.in.bytes", Int),
-            fixed("metadata.log.dir", String),
             fixed("metadata.log.max.record.bytes.between.snapshots", Long),
             fixed("metadata.log.max.snapshot.interval.ms", Long),
             fixed("metadata.log.segment.bytes", Int),

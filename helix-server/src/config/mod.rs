@@ -40,6 +40,7 @@ pub mod moves;
 mod node_options;
 mod note;
 pub(crate) mod offset_reset;
+mod primary_dir;
 mod properties;
 mod properties_file;
 mod registry_url;

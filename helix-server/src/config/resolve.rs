@@ -9,6 +9,7 @@ use super::error::{ConfigError, ConfigErrors};
 use super::given::{Given, Source};
 use super::live::DEFAULT_REPLICAS;
 use super::note::Note;
+use super::primary_dir::METADATA_LOG_DIR;
 use super::properties::CLUSTER_REPLICAS;
 use super::properties::{self, BrokerConfig, PROPERTIES};
 use super::settings::{self, SETTINGS, ServerConfig};
@@ -188,7 +189,8 @@ impl Reader {
             }
             name
         } else if let Some((inert, why)) = inert::find(&given.name) {
-            self.notes.push(Note::info(format!("{}: it has no effect: {why}", given.place)));
+            let verdict = if inert.name == METADATA_LOG_DIR { "" } else { "it has no effect: " };
+            self.notes.push(Note::info(format!("{}: {verdict}{why}", given.place)));
             if !is_secret(inert.name) {
                 self.inert.insert(inert.name, given.value.clone());
             }

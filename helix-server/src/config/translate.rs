@@ -2,14 +2,14 @@
 //! cluster.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::address::{HostPort, parse_peers};
 use super::java_security::{OPEN_PEERS, Protection};
 use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::security::ListenerProperties;
 use super::units::Quantity;
-use super::{ConfigError, Given, Note};
+use super::{ConfigError, Given, Note, primary_dir};
 use crate::security::login::Mechanism;
 use crate::security::principal_rules::PrincipalRules;
 
@@ -142,11 +142,9 @@ impl<'a> Translator<'a> {
             _ if self.find("data-dir").is_some() => self.note(given, "ignored, because --data-dir is set"),
             [] => self.refuse(given, "name at least one directory"),
             _ => {
-                // The primary directory keeps its role wherever it is listed or mounted.
-                let primary = directories
-                    .iter()
-                    .position(|it| Path::new(it).join(super::kafka_volume::OF_HELIX).exists());
-                self.set(given, "data-dir", directories.remove(primary.unwrap_or(0)));
+                let wanted = self.find(primary_dir::METADATA_LOG_DIR).map(|it| it.value.trim());
+                let primary = primary_dir::choose(&directories, wanted);
+                self.set(given, "data-dir", directories.remove(primary));
                 self.out.secondary_dirs = directories.into_iter().map(PathBuf::from).collect();
             }
         }

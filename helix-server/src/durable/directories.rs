@@ -13,6 +13,8 @@ pub(crate) struct DirId(pub(crate) u32);
 
 impl DirId {
     pub(crate) const PRIMARY: Self = Self(0);
+    /// No directory gets this id, so a log that is assigned to it is lost.
+    pub(crate) const LOST: Self = Self(u32::MAX);
 }
 
 impl std::fmt::Display for DirId {
@@ -35,6 +37,13 @@ pub(crate) struct Listed {
     pub(crate) is_empty: bool,
 }
 
+impl Listed {
+    /// Whether a directory with this mark is as old as the primary.
+    pub(crate) fn is_current(&self, mark: u64) -> bool {
+        (self.mark..=self.mark + 1).contains(&mark)
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Directories {
     pub(crate) secondary: BTreeMap<DirId, Listed>,
@@ -55,6 +64,12 @@ pub(crate) enum DirChange {
     Marked(DirId, u64),
     Failed(DirId),
     ClosedEmpty(DirId),
+    /// A directory that hung at the start is open. If it had failed, its replicas are recovering.
+    OpenedLate(DirId, Option<MountedFileSystem>),
+    /// The replica may lack synced entries.
+    Damaged(GroupId),
+    /// Changes nothing. It is recorded once all earlier changes are.
+    Barrier,
     /// Changes nothing, but has the file written. That shows that its disk has room for a change.
     Probe,
 }
@@ -74,7 +89,12 @@ impl Directories {
             DirChange::Marked(id, mark) => _ = self.secondary.entry(id).and_modify(|it| it.mark = mark),
             DirChange::Failed(id) => _ = self.secondary.entry(id).and_modify(|it| it.has_failed = true),
             DirChange::ClosedEmpty(id) => _ = self.secondary.entry(id).and_modify(|it| it.is_empty = true),
-            DirChange::Probe => {}
+            DirChange::OpenedLate(id, file_system) => {
+                if let Some(listed) = self.secondary.get_mut(&id) {
+                    (listed.file_system, listed.has_failed, listed.is_empty) = (file_system, false, false);
+                }
+            }
+            DirChange::Damaged(_) | DirChange::Barrier | DirChange::Probe => {}
         }
     }
 

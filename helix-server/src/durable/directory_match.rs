@@ -1,21 +1,37 @@
 //! Matches what is at the paths of `log.dirs` with the directories that the node had. Pure.
 //!
-//! A directory that is missing, swapped or old must never count as an empty log: its replicas would vote.
+//! A directory that is missing, swapped or old must never count as an empty log: its replicas would vote. Each
+//! refusal of a directory of this node has a way back that keeps its records.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use helix_raft::{ReplicaId, planted};
+use helix_raft::planted;
 
-use super::directories::{DirId, Directories};
-use super::secondary::Found;
+use super::directories::{DirId, Directories, Listed};
+use super::secondary::{Found, Known, Label};
+use crate::ids::NodeId;
 
-/// A directory that the node starts without.
+const OLDER: &str = "it is an older copy. If there is no newer one, create the file `accept-loss` in it";
+
+/// A directory that the node runs without.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offline {
     pub(crate) id: DirId,
     pub(crate) path: PathBuf,
     pub(crate) reason: String,
+    /// It returns once its disk responds.
+    pub(crate) hangs: bool,
+}
+
+impl Offline {
+    pub(crate) fn failed(id: DirId, path: &Path, reason: impl Into<String>) -> Self {
+        Self { id, path: path.to_owned(), reason: reason.into(), hangs: false }
+    }
+
+    pub(crate) fn hung(id: DirId, path: &Path) -> Self {
+        Self { hangs: true, ..Self::failed(id, path, "it doesn't respond") }
+    }
 }
 
 impl std::fmt::Display for Offline {
@@ -24,184 +40,183 @@ impl std::fmt::Display for Offline {
     }
 }
 
+/// How far the logs of a directory can be trusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    Current,
+    /// Its last mark is damaged, so its replicas are recovering.
+    Unmarked,
+    /// The operator accepts an older copy. Its replicas may lack synced entries too.
+    Older,
+    /// It was given up, or another primary has used it. The state file doesn't say which of its logs count.
+    Adopted,
+}
+
+/// What the node's configuration says.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings<'a> {
+    pub(crate) node: NodeId,
+    /// `helix.log.dirs.lost`.
+    pub(crate) lost: &'a [u32],
+    /// `--replace-disk now`.
+    pub(crate) replaces_disk: bool,
+    /// Other nodes have the cluster's metadata.
+    pub(crate) has_peers: bool,
+}
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Matched {
-    pub(crate) present: BTreeMap<DirId, PathBuf>,
+    pub(crate) present: BTreeMap<DirId, (PathBuf, Label, Trust)>,
     pub(crate) new: Vec<PathBuf>,
     pub(crate) offline: Vec<Offline>,
-    /// They leave the list for good.
+    /// They leave the list.
     pub(crate) retired: Vec<DirId>,
 }
 
-/// `known` is `None` if the primary is blank. `lost` are the ids that the operator has given up.
+/// `known` is `None` if the primary is blank.
 pub(crate) fn matched(
-    known: Option<&(ReplicaId, Directories)>,
+    known: Option<&Known>,
     found: &[(PathBuf, Found)],
-    lost: &[u32],
+    settings: Settings<'_>,
 ) -> Result<Matched, String> {
     let (mut all, mut vacant, mut seen) = (Matched::default(), Vec::new(), BTreeMap::new());
     for (path, found) in found {
         let refused = |why: String| format!("{} {why}", path.display());
         match *found {
-            Found::Secondary { id, replica, mark } => {
-                if let Some(first) = seen.insert(id, path) {
+            Found::Secondary(label) => {
+                if let Some(first) = seen.insert(label.id, path) {
                     return Err(refused(format!(
                         "is a copy of {}: list only the newer one",
                         first.display()
                     )));
                 }
-                match judge(known, (id, replica, mark), lost.contains(&id.0)).map_err(refused)? {
-                    Verdict::Current => _ = all.present.insert(id, path.clone()),
-                    Verdict::Older => all.offline.push(Offline {
-                        id,
-                        path: path.clone(),
-                        reason: "it is an older copy".to_owned(),
-                    }),
-                    Verdict::Unused => vacant.push((path, None)),
+                match judge(known, &label, settings).map_err(refused)? {
+                    Some(Trust::Older) if !label.is_accepted => {
+                        all.offline.push(Offline::failed(label.id, path, OLDER))
+                    }
+                    Some(trust) => _ = all.present.insert(label.id, (path.clone(), label, trust)),
+                    None => vacant.push((path.as_path(), &Found::Blank)),
                 }
             }
             Found::Primary => {
                 return Err(refused("is the data directory of a node: list only one of those".to_owned()));
             }
-            Found::Blank => vacant.push((path, None)),
-            Found::Unusable(ref why) => vacant.push((path, Some(why))),
+            Found::Blank | Found::Hung | Found::Unusable(_) => vacant.push((path, found)),
         }
     }
-    let (mut missing, none) = (0, Directories::default());
-    let directories = known.map_or(&none, |(_, it)| it);
-    for (&id, listed) in directories.secondary.iter().filter(|(id, _)| !seen.contains_key(*id)) {
-        let (path, is_empty) =
-            (Path::new(&listed.path), listed.is_empty || directories.groups_in(id).next().is_none());
-        let there = vacant.iter().find(|(it, _)| *it == path);
-        if lost.contains(&id.0) || (is_empty && there.is_none()) {
-            all.retired.push(id);
-            continue;
-        }
-        missing += 1;
-        if missing > vacant.len() {
-            return Err(format!(
-                "the log directory {} (id {id}) has replicas, but is not in log.dirs: list it again. If its \
-                 disk is lost for good, set helix.log.dirs.lost={id}",
-                listed.path
-            ));
-        }
-        let reason =
-            there.and_then(|it| it.1.cloned()).unwrap_or_else(|| "its files are not there".to_owned());
-        all.offline.push(Offline { id, path: path.to_owned(), reason });
-    }
+    let missing = known.map_or(Ok(0), |known| all.add_missing(&known.directories, &vacant, settings.lost))?;
     // While one is missing, a blank path may be its mount point.
-    for (path, problem) in vacant.into_iter().filter(|_| missing == 0) {
-        match problem {
-            Some(why) => {
-                return Err(format!(
-                    "{} can't become a log directory: {why}; list an empty one",
-                    path.display()
-                ));
+    for (path, found) in vacant.into_iter().filter(|_| missing == 0) {
+        let why = match found {
+            Found::Unusable(why) => why,
+            Found::Hung => "it doesn't respond",
+            _ => {
+                all.new.push(path.to_owned());
+                continue;
             }
-            None => all.new.push(path.clone()),
-        }
+        };
+        return Err(format!("{} can't become a log directory: {why}; list an empty one", path.display()));
     }
     Ok(all)
 }
 
-enum Verdict {
-    Current,
-    Older,
-    /// A crash has kept it from being listed.
-    Unused,
+impl Matched {
+    /// Decides on the listed directories that were not found. Returns how many of them need a vacant path.
+    fn add_missing(
+        &mut self,
+        directories: &Directories,
+        vacant: &[(&Path, &Found)],
+        lost: &[u32],
+    ) -> Result<usize, String> {
+        let mut missing = 0;
+        for (&id, listed) in &directories.secondary {
+            if self.present.contains_key(&id) || self.offline.iter().any(|it| it.id == id) {
+                continue;
+            }
+            let path = Path::new(&listed.path);
+            let is_empty = listed.is_empty || directories.groups_in(id).next().is_none();
+            let there = vacant.iter().find(|(it, _)| *it == path).map(|(_, found)| found);
+            if lost.contains(&id.0) || (is_empty && there.is_none()) {
+                self.retired.push(id);
+                continue;
+            }
+            missing += usize::from(!self.is_displaced(directories, listed));
+            if missing > vacant.len() {
+                return Err(format!(
+                    "the log directory {} (id {id}) has replicas, but is not in log.dirs: list it again. If its \
+                     disk is lost for good, set helix.log.dirs.lost={id}",
+                    listed.path
+                ));
+            }
+            self.offline.push(match there {
+                Some(Found::Hung) => Offline::hung(id, path),
+                Some(Found::Unusable(why)) => Offline::failed(id, path, why),
+                Some(_) => Offline::failed(id, path, "its files are not there"),
+                None => {
+                    Offline::failed(id, path, "its files are not there, or another disk is mounted over them")
+                }
+            });
+        }
+        Ok(missing)
+    }
+
+    /// Whether a directory has returned to the path of this one, which had replaced it.
+    fn is_displaced(&self, directories: &Directories, listed: &Listed) -> bool {
+        self.present.iter().any(|(id, (path, ..))| {
+            path == Path::new(&listed.path)
+                && directories.secondary.get(id).is_none_or(|it| it.path == listed.path)
+        })
+    }
 }
 
-fn judge(
-    known: Option<&(ReplicaId, Directories)>,
-    (id, replica, mark): (DirId, ReplicaId, u64),
-    is_lost: bool,
-) -> Result<Verdict, String> {
-    const START_OVER: &str =
-        "If that is lost, empty all log directories, and the other nodes fill them again";
-    let Some((own, directories)) = known else {
-        return Err(format!(
-            "is in use, but the node's primary directory is missing: mount and list it. {START_OVER}"
-        ));
-    };
-    match directories.secondary.get(&id) {
-        _ if replica != *own => Err("belongs to another node: check the mounts".to_owned()),
-        None if mark == 0 => Ok(Verdict::Unused),
-        _ if is_lost => Err(format!(
-            "is there, but helix.log.dirs.lost has its id {id}: empty it or take it out of log.dirs"
+/// `None` if a crash has kept the directory from being listed and used.
+fn judge(known: Option<&Known>, label: &Label, settings: Settings<'_>) -> Result<Option<Trust>, String> {
+    let Label { id, mark, .. } = *label;
+    let listed = known.and_then(|known| known.directories.secondary.get(&id));
+    let own = known.filter(|known| known.replica == label.replica);
+    if own.is_none() {
+        label.check_origin(settings.node, known.and_then(|known| known.founded.as_ref()))?;
+    }
+    let is_newer = listed.is_some_and(|listed| mark > listed.mark + 1) && !planted("older-primary-starts");
+    match (own, listed) {
+        (Some(_), None) if mark == 0 && label.owner.is_none() => Ok(None),
+        _ if settings.lost.contains(&id.0) => Err(format!(
+            "is there, but helix.log.dirs.lost has its id {id}: take the id out of that setting to use its \
+             records, or take the path out of log.dirs"
         )),
-        None => Err(format!(
-            "(id {id}) was given up: empty it or take it out of log.dirs. If it wasn't, the primary \
-             directory is an older copy"
+        (_, Some(listed)) if !is_newer => Ok(Some(trust_in(label, listed))),
+        (Some(_), Some(_)) => Err(format!("is newer than the primary directory: mount the current primary. {}", without_primary(settings))),
+        (Some(known), None) if known.retired.contains(&id) || label.is_accepted => Ok(Some(Trust::Adopted)),
+        (Some(_), None) => Err(format!(
+            "(id {id}) is unknown to the primary directory, which may be an older copy. If it was given up \
+             instead, create the file `accept-loss` in it to use its records again"
         )),
-        Some(listed) if mark > listed.mark + 1 && !planted("older-primary-starts") => {
-            Err(format!("is newer than the primary directory: mount the current primary. {START_OVER}"))
-        }
-        Some(listed) if mark < listed.mark && !planted("older-directory-counts") => Ok(Verdict::Older),
-        Some(_) => Ok(Verdict::Current),
+        (None, _) if settings.replaces_disk && settings.has_peers => Ok(Some(Trust::Adopted)),
+        (None, _) if known.is_some() && settings.has_peers => Err(
+            "was last used with another primary directory: mount that one, or start with --replace-disk now to \
+             use it with this one".to_owned()),
+        (None, _) => Err(format!("is in use, but the node's primary directory is missing: mount and list it. {}", without_primary(settings))),
+    }
+}
+
+fn trust_in(label: &Label, listed: &Listed) -> Trust {
+    if label.mark >= listed.mark || planted("older-directory-counts") {
+        Trust::Current
+    } else if label.may_have_next_mark && label.mark + 1 == listed.mark {
+        Trust::Unmarked
+    } else {
+        Trust::Older
+    }
+}
+
+const fn without_primary(settings: Settings<'_>) -> &'static str {
+    if settings.has_peers {
+        "If that is lost, list an empty directory in its place, and start with --replace-disk now: the node then \
+         keeps the records of its other directories"
+    } else {
+        "Only that has the topics of a single node. If it is lost, keep this directory, and start with new ones"
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use helix_raft::GroupId;
-
-    use super::*;
-    use crate::durable::directories::Listed;
-
-    fn own(id: u32, mark: u64) -> Found {
-        Found::Secondary { id: DirId(id), replica: ReplicaId(7), mark }
-    }
-
-    /// The node had directory 1 at /1 and directory 2 at /2. Only the first has a replica.
-    fn outcome(found: &[Found], lost: &[u32]) -> String {
-        let secondary = [1, 2]
-            .map(|id| (DirId(id), Listed { path: format!("/{id}"), mark: 5, ..Listed::default() }))
-            .into();
-        let known = (
-            ReplicaId(7),
-            Directories { secondary, assigned: [(GroupId(1), DirId(1))].into(), ..Directories::default() },
-        );
-        let found = Vec::from_iter((1..).zip(found).map(|(at, it)| (format!("/{at}").into(), it.clone())));
-        matched(Some(&known), &found, lost).map_or_else(
-            |refusal| refusal,
-            |it| {
-                format!(
-                    "{:?} +{} ?{} -{}",
-                    Vec::from_iter(it.present.values()),
-                    it.new.len(),
-                    it.offline.len(),
-                    it.retired.len()
-                )
-            },
-        )
-    }
-
-    #[test]
-    fn directories_are_matched_by_their_ids_and_marks() {
-        let foreign = Found::Secondary { id: DirId(2), replica: ReplicaId(8), mark: 5 };
-        for (found, lost, wanted) in [
-            (&[own(2, 5), own(1, 6)][..], &[][..], r#"["/2", "/1"] +0 ?0 -0"#),
-            (&[own(1, 5), own(2, 5), Found::Blank, own(9, 0)], &[], "+2 ?0 -0"),
-            (&[Found::Blank, own(2, 5), Found::Blank], &[], r#"["/2"] +0 ?1 -0"#),
-            (&[own(1, 5), Found::Blank], &[], "+0 ?1 -0"),
-            (&[own(1, 4), own(2, 5)], &[], r#"["/2"] +0 ?1 -0"#),
-            (&[Found::Blank, own(2, 5)], &[1], "+1 ?0 -1"),
-            (&[own(1, 5)], &[], "+0 ?0 -1"),
-            (&[own(2, 5)], &[], "is not in log.dirs"),
-            (&[own(1, 5)], &[1], "helix.log.dirs.lost has its id"),
-            (&[own(1, 7)], &[], "newer than the primary"),
-            (&[own(1, 5), own(1, 5)], &[], "is a copy of /1"),
-            (&[own(1, 5), foreign], &[], "another node"),
-            (&[own(1, 5), own(9, 1)], &[], "was given up"),
-            (&[own(1, 5), Found::Primary], &[], "data directory of a node"),
-        ] {
-            let outcome = outcome(found, lost);
-            assert!(outcome.contains(wanted), "{found:?}: {outcome}");
-        }
-        assert!(
-            matched(None, &[("/1".into(), own(1, 5))], &[])
-                .unwrap_err()
-                .contains("primary directory is missing")
-        );
-    }
-}
+mod tests;

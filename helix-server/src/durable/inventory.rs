@@ -6,14 +6,14 @@ use std::io;
 use helix_wal::disk::{Disk, NoteFile};
 use helix_wal::{Loss, inspect};
 
-use super::layout::STATE_FILE;
+use super::layout::{IDENTITY_FILE, OWNER_FILE, STATE_FILE};
 use super::{state, whole_file};
 
 const FILE: &str = "inventory";
 /// Above zero if only this node has some records. The log that says so may be among the lost files.
 pub(crate) const SOLE_FILE: &str = "sole-replicas";
 /// The operator creates this file to start the node with the remaining segments.
-const ACCEPT_FILE: &str = "accept-loss";
+pub(super) const ACCEPT_FILE: &str = "accept-loss";
 
 /// What the log of a stopped node lacks. Changes nothing.
 ///
@@ -31,7 +31,8 @@ pub fn find_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss
 fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
     match whole_file::read(directory, STATE_FILE)? {
         Some(stored) => Ok(state::keeps_inventory(&stored)),
-        None => Ok(whole_file::read(directory, super::layout::IDENTITY_FILE)?.is_some()),
+        None => Ok(whole_file::read(directory, IDENTITY_FILE)?.is_some()
+            || whole_file::read(directory, OWNER_FILE)?.is_some()),
     }
 }
 
@@ -43,7 +44,9 @@ pub(crate) fn check_secondary(directory: &dyn Disk, wal: &dyn Disk) -> io::Resul
         _ => find_loss(directory, wal)?.map(|loss| loss.to_string()),
     };
     match loss {
-        Some(loss) if directory.open(ACCEPT_FILE).is_err() => Err(io::Error::other(loss)),
+        Some(loss) if directory.open(ACCEPT_FILE).is_err() => {
+            Err(io::Error::other(format!("{loss}. To use the rest, create the file `{ACCEPT_FILE}` in it")))
+        }
         loss => Ok(loss.is_some()),
     }
 }

@@ -9,6 +9,7 @@
 //! DIR/inventory   which segments the log must have
 //! DIR/sole-replicas  whether only this node has some records
 //! DIR/peer-marks  how far the disks of the other nodes have come
+//! DIR/retired     the ids of the log directories that were given up or removed
 //! DIR/ballast     space for a start on a full disk
 //! DIR/admin.sock  reaches the running node, for its own user
 //! ```
@@ -36,6 +37,8 @@ pub const WAL_DIRECTORY: &str = "wal";
 pub(crate) const PEER_MARKS_FILE: &str = "peer-marks";
 /// A secondary log directory has it in place of the state file.
 pub(crate) const IDENTITY_FILE: &str = "directory";
+/// It repeats the identity of a secondary log directory, and names its node and cluster.
+pub(super) const OWNER_FILE: &str = "owner";
 pub(super) const LOCK_FILE: &str = "lock";
 
 /// A data directory, locked by this process until the value is dropped.
@@ -159,7 +162,7 @@ impl DataDir {
     fn check_state_exists(&self) -> Result<(), OpenDataDirError> {
         let names = self.root.list().map_err(io_error("list", &self.path))?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
-        if has(STATE_FILE) || has(IDENTITY_FILE) {
+        if has(STATE_FILE) || has(IDENTITY_FILE) || has(OWNER_FILE) {
             return Ok(());
         }
         let segments = self.wal.list().map_err(io_error("list the log in", &self.path))?;

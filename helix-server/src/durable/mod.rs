@@ -1,6 +1,7 @@
 //! The node's data on disk except the WAL: the layout of the data directory, the node's identity, and its
 //! votes.
 
+pub(crate) mod adoption;
 pub mod arrival_times;
 pub(crate) mod ballast;
 pub(crate) mod directories;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use helix_wal::disk::{Disk, is_out_of_space};
 use thiserror::Error;
 
-use super::directories::{DirChange, Directories};
+use super::directories::{DirChange, DirId, Directories};
 use super::founded::{FoundedCluster, Founding};
 use super::layout::STATE_FILE;
 use super::start::{StartContext, StartDecision, WrongNode, decide};
@@ -190,8 +190,14 @@ impl StateFile {
     pub(crate) fn record_directories(&mut self, changes: &[DirChange]) -> Result<(), WriteStateError> {
         let emptied = changes.iter().filter_map(|change| match change {
             DirChange::Emptied(group, _) if !helix_raft::planted("emptied-is-sound") => Some(*group),
+            DirChange::Damaged(group) => Some(*group),
             _ => None,
         });
+        for change in changes {
+            if let DirChange::OpenedLate(id, _) = change {
+                self.distrust_if_failed(*id)?;
+            }
+        }
         if changes.contains(&DirChange::Probe) {
             write(&*self.disk, &self.state, &self.directories)?;
         }
@@ -202,6 +208,12 @@ impl StateFile {
             &Vec::from_iter(emptied),
             apply,
         )
+    }
+
+    fn distrust_if_failed(&mut self, id: DirId) -> Result<(), WriteStateError> {
+        let has_failed = self.directories.secondary.get(&id).is_some_and(|listed| listed.has_failed);
+        let groups = Vec::from_iter(self.directories.groups_in(id).filter(|_| has_failed));
+        self.change_recovering(|recovering| recovering.mark(groups))
     }
 
     /// Binds this disk to a founding record that not every node may have accepted yet.

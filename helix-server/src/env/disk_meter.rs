@@ -91,6 +91,11 @@ impl DiskMeter {
         self.is_closed.load(Ordering::Acquire)
     }
 
+    /// Whether an operation that a sample has seen is still under way.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.measured.lock().pending.iter().flatten().any(|(_, wait)| *wait > 0)
+    }
+
     pub(crate) fn reads(&self) -> u64 {
         self.measured.lock().reads
     }

@@ -69,7 +69,7 @@ jobs! {
     PeerSender = "peer_sender", StopsNode;
     /// Serves HTTP, the admin socket and the schema registry. A panic closes their ports.
     HttpListener = "http_listener", StopsNode;
-    /// Takes a failed log directory offline. A panic may leave the shards using that directory.
+    /// Takes a log directory offline, and brings it back. A panic may leave the shards using a failed one.
     LogDirWatch = "log_dir_watch", StopsNode;
     /// Moves replicas between log directories. A panic loses the list of the copies to delete.
     LogDirMoves = "log_dir_moves", StopsNode;

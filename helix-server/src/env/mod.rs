@@ -12,6 +12,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk_meter;
+pub(crate) mod hung_disk;
 mod job;
 pub(crate) mod memory;
 mod metered_disk;

@@ -14,6 +14,7 @@ use crate::durable::directories::DirId;
 use crate::entry::ToWal;
 use crate::env::Env;
 use crate::ops::fatal::Fatal;
+use crate::watch;
 
 type Completion = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
@@ -49,6 +50,8 @@ pub(crate) struct LogDir {
     pub(crate) wal: Wal,
     /// A report takes a secondary directory offline. That of the primary stops the node.
     pub(crate) fatal: Fatal,
+    /// The directory is offline until its disk responds again. Its WAL only waits, and loses nothing.
+    pub(crate) hangs: watch::Sender<bool>,
     pub(crate) usage: Mutex<Usage>,
     pub(crate) pending: Arc<Mutex<Pending>>,
 }
@@ -59,7 +62,7 @@ impl LogDir {
     }
 
     pub(crate) fn is_offline(&self) -> bool {
-        !self.is_primary() && self.fatal.reason().is_some()
+        !self.is_primary() && (self.hangs.get() || self.fatal.reason().is_some())
     }
 
     pub(crate) fn usage(&self) -> Usage {
@@ -75,8 +78,8 @@ impl LogDir {
         self.wal.bounds(group.to_wal()).is_some_and(|log| log.last_index.0 > 0)
     }
 
-    /// Like [`Wal::append`], but fails when the directory goes offline. What its disk reports later is
-    /// ignored.
+    /// Like [`Wal::append`], but `done` gets an error when the directory fails, and is dropped when it hangs.
+    /// What its disk reports later is ignored.
     pub(crate) fn append(
         &self,
         records: Vec<Record>,
@@ -87,6 +90,9 @@ impl LogDir {
             return self.wal.append(records, durability, done);
         }
         let (pending, mut known) = (Arc::clone(&self.pending), self.pending.lock());
+        if self.hangs.get() {
+            return;
+        }
         known.last += 1;
         let number = known.last;
         known.completions.insert(number, Box::new(done));
@@ -118,9 +124,23 @@ impl LogDir {
     pub(crate) async fn while_online<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
+            () = self.hung() => None,
+            done = self.until_failed(work) => done,
+        }
+    }
+
+    /// `None` if the directory fails first. The work waits through a hang.
+    pub(crate) async fn until_failed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
             _ = self.fatal.reported(), if !self.is_primary() => None,
             done = work => Some(done),
         }
+    }
+
+    /// Waits until the directory hangs.
+    pub(crate) async fn hung(&self) {
+        let _sender_is_here = self.hangs.subscribe().wait_for(|hangs| *hangs).await;
     }
 
     /// Keeps a permit of the whole node until the result is dropped, or the directory goes offline.
@@ -133,6 +153,13 @@ impl LogDir {
             drop((dir.while_online(returned).await, permit));
         });
         Box::new(loan)
+    }
+
+    /// To its replicas, a hang is like a crash of the process: they never learn of their last writes.
+    pub(super) fn suspend(&self) {
+        self.hangs.send_replace(true);
+        let completions = std::mem::take(&mut self.pending.lock().completions);
+        drop(completions);
     }
 
     /// Ends all use of its disk, without waiting for that.

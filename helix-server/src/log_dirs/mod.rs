@@ -5,8 +5,9 @@ mod dir;
 mod placement;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::Range;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use helix_raft::GroupId;
 use helix_wal::{AppendError, Durability, Record, Wal, WalStats};
@@ -14,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::dir::{LogDir, Usage};
-use crate::durable::directories::{DirChange, DirId, Directories};
+use crate::durable::directories::{DirChange, DirId, Directories, Listed};
 use crate::durable::directory_match::Offline;
 use crate::entry::ToWal;
 use crate::partition::clean_section::CleanedSegmentId;
@@ -39,9 +40,11 @@ pub(crate) enum Location {
 }
 
 pub(crate) struct LogDirs {
-    open: Vec<Arc<LogDir>>,
+    /// By their numbers. The free places at the end are for directories that hung at the start.
+    open: Vec<OnceLock<Arc<LogDir>>>,
+    open_count: watch::Sender<usize>,
     /// The directories that the node has started without.
-    absent: Vec<Offline>,
+    absent: Mutex<Vec<Offline>>,
     /// A node with one directory assigns nothing.
     is_single: bool,
     /// The state file, with the updates that are on their way to it.
@@ -52,6 +55,8 @@ pub(crate) struct LogDirs {
     counts: Mutex<placement::Counts>,
     /// The replicas that are being copied to another directory. They get no new passes of compaction.
     pub(crate) copying: Mutex<BTreeSet<GroupId>>,
+    /// The copies that were found when a directory opened or returned, until the job for moves takes them.
+    pub(crate) leftovers: Mutex<Leftovers>,
     pub(crate) is_stopping: AtomicBool,
 }
 
@@ -62,9 +67,12 @@ impl LogDirs {
         stored: Directories,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<DirUpdate>) {
         let (updates, received) = mpsc::unbounded_channel();
+        let late = absent.iter().filter(|it| it.hangs).map(|_| OnceLock::new());
         let dirs = Self {
-            open: open.into_iter().map(Arc::new).collect(),
-            absent,
+            open_count: watch::Sender::new(open.len()),
+            open: open.into_iter().map(|dir| Arc::new(dir).into()).chain(late).collect(),
+            absent: Mutex::new(absent),
+            leftovers: Mutex::default(),
             is_single: stored.is_single(),
             known: RwLock::new(stored),
             updates,
@@ -81,27 +89,61 @@ impl LogDirs {
     }
 
     /// With those that have gone offline since the start. The primary comes first.
-    pub(crate) fn all(&self) -> &[Arc<LogDir>] {
-        &self.open
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<LogDir>> + Clone {
+        self.open.iter().map_while(OnceLock::get)
+    }
+
+    /// The numbers that directories have, or may get.
+    pub(crate) fn numbers(&self) -> Range<usize> {
+        0..self.open.len()
+    }
+
+    pub(crate) fn get(&self, number: usize) -> &Arc<LogDir> {
+        self.open[number].get().expect("only open directories have numbers")
+    }
+
+    /// Waits until a directory has this number.
+    pub(crate) async fn opened(&self, number: usize) -> &Arc<LogDir> {
+        let _sender_is_here = self.open_count.subscribe().wait_for(|count| *count > number).await;
+        self.get(number)
+    }
+
+    /// Adds a directory that hung at the start. It stays offline until the shards have its logs.
+    pub(crate) fn add_late(&self, dir: LogDir) {
+        dir.suspend();
+        self.open_count.send_modify(|count| {
+            self.open[*count].get_or_init(|| Arc::new(LogDir { number: *count, ..dir }));
+            *count += 1;
+        });
+    }
+
+    /// A directory that hung at the start responds now, but can't be used.
+    pub(crate) fn keep_absent(&self, id: DirId, reason: &str) {
+        for dir in self.absent.lock().iter_mut().filter(|dir| dir.id == id) {
+            (dir.reason, dir.hangs) = (reason.to_owned(), false);
+        }
     }
 
     pub(crate) fn primary(&self) -> &Arc<LogDir> {
-        &self.open[0]
+        self.get(0)
     }
 
     pub(crate) fn online(&self) -> impl Iterator<Item = &Arc<LogDir>> + Clone {
-        self.open.iter().filter(|dir| !dir.is_offline())
+        self.all().filter(|dir| !dir.is_offline())
     }
 
     pub(crate) fn offline(&self) -> Vec<Offline> {
-        let failed = self.open[1..].iter().filter_map(|dir| {
-            dir.fatal.reason().map(|reason| Offline { id: dir.id, path: dir.path.clone(), reason })
-        });
-        self.absent.iter().cloned().chain(failed).collect()
+        let mut all = self.absent.lock().clone();
+        all.retain(|dir| self.with_id(dir.id).is_none());
+        all.extend(self.all().filter(|dir| dir.is_offline()).map(|dir| match dir.fatal.reason() {
+            Some(reason) => Offline::failed(dir.id, &dir.path, reason),
+            None => Offline::hung(dir.id, &dir.path),
+        }));
+        all
     }
 
     pub(crate) fn of(&self, view: &PartitionView) -> &Arc<LogDir> {
-        &self.open[view.dir()]
+        self.get(view.dir())
     }
 
     pub(crate) fn wal(&self, view: &PartitionView) -> &Wal {
@@ -113,7 +155,7 @@ impl LogDirs {
     }
 
     pub(crate) fn with_id(&self, id: DirId) -> Option<&Arc<LogDir>> {
-        self.open.iter().find(|dir| dir.id == id)
+        self.all().find(|dir| dir.id == id)
     }
 
     /// For a replica that has been opened. Others get the primary.
@@ -126,7 +168,7 @@ impl LogDirs {
         let Some(id) = self.assigned(group).or_else(is_older) else { return Location::Nowhere };
         match self.with_id(id) {
             Some(dir) if !dir.is_offline() => Location::Online(dir.number),
-            None if self.absent.iter().all(|it| it.id != id) => Location::Lost,
+            None if self.absent.lock().iter().all(|it| it.id != id) => Location::Lost,
             _ => Location::Offline(id),
         }
     }
@@ -152,6 +194,12 @@ impl LogDirs {
         self.known.read().secondary.get(&id).map_or(0, |it| it.mark)
     }
 
+    /// What the state file says of a secondary directory, and the groups that count there.
+    pub(crate) fn listed(&self, id: DirId) -> (Listed, Vec<GroupId>) {
+        let known = self.known.read();
+        (known.secondary.get(&id).cloned().unwrap_or_default(), known.groups_in(id).collect())
+    }
+
     /// The change holds at once. `recorded` runs when it is durable, and never if the node stops first.
     pub(crate) fn change(&self, change: DirChange, recorded: impl FnOnce() + Send + 'static) {
         let mut known = self.known.write();
@@ -164,6 +212,11 @@ impl LogDirs {
         let (done, recorded) = oneshot::channel();
         self.change(change, || _ = done.send(()));
         recorded
+    }
+
+    /// For a change that the caller writes to the state file itself.
+    pub(crate) fn note_recorded(&self, change: DirChange) {
+        self.known.write().apply(change);
     }
 
     /// Gives a replica that has lost its log a directory, before the state file does.
@@ -190,6 +243,12 @@ impl LogDirs {
         self.failures.send_modify(|count| *count += 1);
     }
 
+    /// Takes a directory offline until its disk responds again.
+    pub(crate) fn suspend(&self, dir: &LogDir) {
+        dir.suspend();
+        self.failures.send_modify(|count| *count += 1);
+    }
+
     /// `None` if a directory goes offline meanwhile: the work might wait for it for ever.
     pub(crate) async fn unless_failed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut failures = self.failures.subscribe();
@@ -202,7 +261,7 @@ impl LogDirs {
 
     /// The sums over all WALs. Offline ones keep their counters.
     pub(crate) fn stats(&self) -> WalStats {
-        self.open[1..].iter().fold(self.primary().wal.stats(), |sum, dir| match dir.wal.stats() {
+        self.all().skip(1).fold(self.primary().wal.stats(), |sum, dir| match dir.wal.stats() {
             stats if dir.is_offline() => sum.plus(&WalStats {
                 queue_bytes: 0,
                 queue_units: 0,

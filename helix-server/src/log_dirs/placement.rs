@@ -71,7 +71,7 @@ impl LogDirs {
             (self.uncordoned(config).map(|dir| dir.usage().room), self.most_room_bytes(config));
         let none = Room { step_bytes: config.wal_segment_bytes, ..Room::default() };
         let next = rooms.min_by_key(|it| (crowding(*it, most_bytes), it.for_moves)).unwrap_or(none);
-        let rooms = arriving.map(|dir| dir.map_or(next, |dir| self.open[dir].usage().room));
+        let rooms = arriving.map(|dir| dir.map_or(next, |dir| self.get(dir).usage().room));
         rooms.min_by_key(|room| room.for_moves).unwrap_or(next)
     }
 

@@ -218,7 +218,7 @@ fn watch_logs(parts: &Parts, broker: &Broker) {
     let (dirs, tier) = (Arc::clone(broker.dirs()), Arc::clone(broker.tier()));
     parts.metrics.watch_wal(move || dirs.stats());
     parts.metrics.watch_history(move || {
-        let sum = |of: fn(&LogDir) -> u64| tier.dirs.all().iter().map(|dir| of(dir)).sum();
+        let sum = |of: fn(&LogDir) -> u64| tier.dirs.all().map(|dir| of(dir)).sum();
         HistorySample {
             index_bytes: sum(|it| it.wal.index_bytes()),
             unsorted_segments: sum(|it| if it.is_offline() { 0 } else { it.wal.unsorted_segments() as u64 }),

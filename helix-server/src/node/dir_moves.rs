@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
 use helix_raft::GroupId;
-use helix_wal::{AppendError, Durability};
+use helix_wal::Durability;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -17,9 +17,10 @@ use super::dir_balance;
 use super::dir_copy::{CopyError, DirCopy};
 use crate::broker::Broker;
 use crate::durable::directories::{DirChange, DirId};
-use crate::log_dirs::{Leftovers, Location, LogDir};
+use crate::log_dirs::{Location, LogDir};
 use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::view::PartitionView;
+use crate::shard::diverged_file::DivergedFile;
 use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::future_replica::bare_snapshot;
 use crate::shard::throttle::Bucket;
@@ -30,6 +31,8 @@ const MAX_ATTEMPTS: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a copy stays for its last readers.
 const READERS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after the records of a copy could not be saved.
+const SAVE_PAUSE: Duration = Duration::from_secs(30);
 /// How long a target is remembered for a partition that the metadata doesn't assign to this node.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -37,6 +40,8 @@ struct Leftover {
     segments: BTreeSet<CleanedSegmentId>,
     readers: Weak<PartitionView>,
     since: Instant,
+    /// For a copy that was away: when to save its records, if the partition was forced to continue without them.
+    save_at: Option<Instant>,
 }
 
 struct DirMoves {
@@ -48,13 +53,12 @@ struct DirMoves {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(broker: Arc<Broker>, found: Leftovers) {
+pub(super) async fn run(broker: Arc<Broker>) {
     let moves =
         DirMoves { broker, throttle: Bucket::new(), leftovers: Mutex::default(), attempts: Mutex::default() };
     if moves.broker.dirs().is_single() {
         return;
     }
-    found.into_iter().for_each(|(place, segments)| moves.leave(place, segments, Weak::new()));
     join(moves.keep_moving(), moves.keep_clearing()).await;
 }
 
@@ -97,6 +101,7 @@ impl DirMoves {
             return None;
         };
         let view = self.broker.partition(group).filter(|it| it.is_current())?;
+        self.take_found_leftovers();
         let is_clear = self.leftovers.lock().range((group, 0)..=(group, usize::MAX)).next().is_none();
         is_clear.then(|| (view, Arc::clone(target)))
     }
@@ -156,13 +161,29 @@ impl DirMoves {
         segments: BTreeSet<CleanedSegmentId>,
         readers: Weak<PartitionView>,
     ) {
-        self.leftovers.lock().insert(place, Leftover { segments, readers, since: Instant::now() });
+        self.leftovers
+            .lock()
+            .insert(place, Leftover { segments, readers, since: Instant::now(), save_at: None });
+    }
+
+    fn take_found_leftovers(&self) {
+        let found = std::mem::take(&mut *self.broker.dirs().leftovers.lock());
+        for (place, segments) in found {
+            let leftover = Leftover {
+                segments,
+                readers: Weak::new(),
+                since: Instant::now(),
+                save_at: Some(Instant::now()),
+            };
+            self.leftovers.lock().insert(place, leftover);
+        }
     }
 
     async fn keep_clearing(&self) {
         let mut calm_since = Instant::now();
         loop {
             sleep(INTERVAL).await;
+            self.take_found_leftovers();
             let due = Vec::from_iter(
                 self.leftovers
                     .lock()
@@ -191,20 +212,53 @@ impl DirMoves {
             Some(view) => view.is_current(),
             None => self.broker.hosted().find(group).is_none(),
         };
-        !has_readers && is_replaced
+        !has_readers && is_replaced && leftover.save_at.is_none_or(|at| at <= Instant::now())
     }
 
-    /// A deletion would be final, and the replica may move back.
+    /// Returns whether the copy may go: its records are in the partition, or in a file.
+    async fn save(&self, group: GroupId, dir: &LogDir) -> bool {
+        let was_away = self
+            .leftovers
+            .lock()
+            .get_mut(&(group, dir.number))
+            .and_then(|it| it.save_at.as_mut())
+            .map(|at| *at = Instant::now() + SAVE_PAUSE)
+            .is_some();
+        if !was_away {
+            return true;
+        }
+        let (broker, wal) = (Arc::clone(&self.broker), dir.wal.clone());
+        let saving = dir.env.spawn_blocking(move || {
+            let file = DivergedFile::new(
+                group,
+                wal,
+                &broker.image(),
+                &broker.config(),
+                Arc::clone(&broker.dirs().primary().root),
+            );
+            file.write_if_given_up(broker.image().takeovers().of(group))
+        });
+        matches!(dir.while_online(saving).await, Some(Ok(true)))
+    }
+
+    /// A deletion would be final, and the replica may move back. An offline directory names its copies again when
+    /// it returns.
     async fn clear(&self, (group, number): (GroupId, usize)) {
         let (dirs, empty) = (self.broker.dirs(), vec![bare_snapshot(group, Default::default())]);
-        let dir = &dirs.all()[number];
-        if dir.has_entries(group)
-            && let Some(written) = dirs.write_copy(group, dir, empty, Durability::Synced)
-            && matches!(written.await, Err(AppendError::DiskFull))
-        {
-            return;
+        let dir = dirs.get(number);
+        if dir.has_entries(group) && !dir.is_offline() {
+            if !self.save(group, dir).await {
+                return;
+            }
+            if let Some(written) = dirs.write_copy(group, dir, empty, Durability::Synced)
+                && written.await.is_err()
+            {
+                return;
+            }
         }
-        if let Some(leftover) = self.leftovers.lock().remove(&(group, number)) {
+        if let Some(leftover) = self.leftovers.lock().remove(&(group, number))
+            && !dir.is_offline()
+        {
             delete_cleaned_segments(&dir.wal, leftover.segments);
         }
     }

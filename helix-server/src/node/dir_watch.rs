@@ -4,39 +4,35 @@
 use std::io;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use helix_wal::disk::is_out_of_space;
 use tracing::{error, warn};
 
+use super::dir_return;
 use super::notes::INTERVAL;
-use super::parts::Parts;
 use crate::durable::directories::{DirChange, Directories};
+use crate::durable::secondary::Owner;
 use crate::durable::{ballast, secondary};
 use crate::log_dirs::{LogDir, LogDirs};
+use crate::shard::compaction::parts::CompactionParts;
 
 const ROUNDS_PER_MARK: u64 = 6;
 
-/// Runs until the directory is offline. The primary has [`super::notes`].
-pub(super) fn run(
-    parts: &Parts,
-    dirs: &Arc<LogDirs>,
-    dir: &Arc<LogDir>,
-) -> impl Future<Output = ()> + Send + use<> {
-    let (dirs, dir, shards) = (Arc::clone(dirs), Arc::clone(dir), parts.shards.clone());
-    let segment_bytes = parts.config.broker.wal_segment_bytes;
-    async move {
-        if dir.is_primary() {
-            return;
-        }
-        dir.while_online(keep_notes(&dirs, &dir, segment_bytes)).await;
-        let reason = dir.fatal.reported().await;
-        error!(path = %dir.path.display(), id = %dir.id, reason, "a log directory is offline");
-        dirs.take_offline(&dir, &reason);
-        shards.directory_failed();
+/// Runs until the directory with this number fails. The primary has [`super::notes`].
+pub(super) async fn run(parts: CompactionParts, number: usize, owner: Owner) {
+    let (dirs, dir) = (&parts.dirs, parts.dirs.opened(number).await);
+    if dir.is_primary() {
+        return;
     }
+    let notes = keep_notes(dirs, dir, owner, parts.config.started().broker.wal_segment_bytes);
+    dir.until_failed(join(notes, dir_return::after_each_hang(&parts, dir))).await;
+    let reason = dir.fatal.reported().await;
+    error!(path = %dir.path.display(), id = %dir.id, reason, "a log directory is offline");
+    dirs.take_offline(dir, &reason);
+    parts.shards.close_offline_replicas().await;
 }
 
-async fn keep_notes(dirs: &LogDirs, dir: &Arc<LogDir>, segment_bytes: u64) {
+async fn keep_notes(dirs: &LogDirs, dir: &Arc<LogDir>, owner: Owner, segment_bytes: u64) {
     let mut marked_bytes = 0;
     for round in 0_u64.. {
         let is_due = round.is_multiple_of(ROUNDS_PER_MARK);
@@ -44,6 +40,7 @@ async fn keep_notes(dirs: &LogDirs, dir: &Arc<LogDir>, segment_bytes: u64) {
         let mark = (is_due && written_bytes != marked_bytes).then(|| dirs.mark_of(dir.id) + 1);
         let stored = dir.env.spawn_blocking(move || {
             let _or_next_time = is_due.then(|| ballast::fill(&*kept.root, segment_bytes));
+            let _or_next_time = is_due.then(|| secondary::keep_owner(&*kept.root, kept.id, owner));
             store(&kept, mark)
         });
         match stored.await {
@@ -83,5 +80,5 @@ pub(super) async fn close(dirs: &LogDirs, stored: &Directories) -> Vec<DirChange
         let is_empty = !stored.groups_in(dir.id).any(|group| dir.has_entries(group));
         marked.into_iter().chain(is_empty.then_some(DirChange::ClosedEmpty(dir.id))).collect()
     };
-    join_all(Vec::from_iter(dirs.all()[1..].iter().cloned().map(close))).await.concat()
+    join_all(Vec::from_iter(dirs.all().skip(1).cloned().map(close))).await.concat()
 }

@@ -83,18 +83,19 @@ pub(super) struct DiskWatch {
 
 impl DiskWatch {
     pub(super) fn start(parts: &Parts, dirs: &Arc<LogDirs>) -> Self {
-        let reports: Arc<[Mutex<DiskReport>]> = dirs.all().iter().map(|_| Mutex::default()).collect();
-        let start = |dir: &Arc<LogDir>| {
-            let state = (Arc::clone(dirs), Arc::clone(dir), Arc::clone(&parts.live), Arc::clone(&reports));
+        let reports: Arc<[Mutex<DiskReport>]> = dirs.numbers().map(|_| Mutex::default()).collect();
+        let start = |number| {
+            let state = (Arc::clone(dirs), Arc::clone(&parts.live), Arc::clone(&reports));
             parts.env.start_restarting_job(
                 Job::DiskSpaceCheck,
                 state,
-                |(dirs, dir, config, reports)| async move {
-                    dir.while_online(keep_checking(&dirs, &dir, &config, &reports[dir.number])).await;
+                move |(dirs, config, reports)| async move {
+                    let dir = dirs.opened(number).await;
+                    dir.until_failed(keep_checking(&dirs, dir, &config, &reports[number])).await;
                 },
             )
         };
-        let tasks = dirs.all().iter().map(start).collect();
+        let tasks = dirs.numbers().map(start).collect();
         let measured = Arc::clone(dirs);
         parts.metrics.watch_log_dirs(move || samples(&measured));
         Self { dirs: Arc::clone(dirs), reports, tasks }

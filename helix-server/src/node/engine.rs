@@ -1,7 +1,7 @@
 //! Starts the shards from the data found on disk, together with the tasks that support them.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use helix_raft::{Durability, GroupId, Index, MultiRaft, MultiRaftConfig};
 use helix_wal::RecoveredGroup;
@@ -25,17 +25,16 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::durable::founded::FoundedCluster;
+use crate::durable::secondary::Owner;
 use crate::durable::state_file::StateFile;
 use crate::durable::suspect::SuspectLogUpdate;
-use crate::durable::votes::LoadedVotes;
 use crate::env::{Job, Task};
-use crate::log_dirs::{LogDir, LogDirs};
+use crate::log_dirs::LogDirs;
 use crate::node::parts::Parts;
 use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
 use crate::peers::board::ShardDigests;
 use crate::peers::hello::Identity;
-use crate::shard::compaction::ages::Ages;
 use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
@@ -126,7 +125,7 @@ pub(super) fn start(
     let tier = tier(parts, dirs, founded, &cluster);
     let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
     let (repairs, transfers, jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
-    let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
+    let [moves_due, votes_due] = <[Arc<Notify>; 2]>::default();
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
 
     let context = |number| ShardContext {
@@ -151,7 +150,7 @@ pub(super) fn start(
         recovering: Arc::clone(&recovering),
         damaged: damaged.clone(),
         findings: suspect_log_updates.clone(),
-        unusable: Arc::clone(&unusable),
+        unusable: disk.logs.unusable.clone(),
         repairs: repairs.clone(),
         directory: Arc::clone(&dirs.primary().root),
         snapshot_transfers: transfers.clone(),
@@ -162,7 +161,7 @@ pub(super) fn start(
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
-    let stored = stored_groups(&disk.logs.recovered, &disk.loaded_votes, &disk.state);
+    let stored = stored_groups(&disk);
     let last_stored = stored.iter().map(|(group, _)| *group).max().unwrap_or(METADATA_GROUP);
     let recovered = split_by_shard(disk.logs.recovered, &parts.shards);
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
@@ -187,7 +186,7 @@ pub(super) fn start(
         reconciler,
         reclaimers: start_reclaimers(parts, dirs, &metadata_applied),
         suspect_log_keeper: marker.start(parts, disk.state, received_updates, disk.dir_updates),
-        log_jobs: jobs.start(parts),
+        log_jobs: jobs.start(parts, Owner { node: me.node, replica: me.replica, cluster: founded.cluster }),
         repairs,
         metadata_applied,
         find_unread,
@@ -213,19 +212,19 @@ fn controller(parts: &Parts, cluster: &ClusterLink, applied: watch::Receiver<Ind
     Controller::new(env, cluster.own_disk(), leaders, parts.shards.clone(), cluster.clone(), applied)
 }
 
-/// The groups with a log, a vote or a directory here, and whether each has entries.
-fn stored_groups(
-    recovered: &HashMap<GroupId, RecoveredGroup>,
-    votes: &LoadedVotes,
-    state: &StateFile,
-) -> Vec<(GroupId, bool)> {
+/// The groups with a log, a vote or a directory here, and whether each may have entries.
+fn stored_groups(disk: &Storage) -> Vec<(GroupId, bool)> {
+    let (recovered, assigned) = (&disk.logs.recovered, &disk.state.directories().assigned);
+    let hung = Vec::from_iter(disk.dirs.offline().into_iter().filter(|dir| dir.hangs).map(|dir| dir.id));
     let logs = recovered.iter().map(|(group, found)| (*group, found.bounds.last_index.0 > 0));
-    let only_voted = votes
+    let others = disk
+        .loaded_votes
         .states()
         .keys()
-        .chain(state.directories().assigned.keys())
+        .chain(assigned.keys())
         .filter(|group| !recovered.contains_key(group));
-    logs.chain(only_voted.map(|group| (*group, false))).collect()
+    logs.chain(others.map(|group| (*group, assigned.get(group).is_some_and(|id| hung.contains(id)))))
+        .collect()
 }
 
 fn reconciler(
@@ -316,25 +315,26 @@ fn start_shards(
 
 fn start_reclaimers(
     parts: &Parts,
-    dirs: &LogDirs,
+    dirs: &Arc<LogDirs>,
     metadata_applied: &watch::Receiver<Index>,
 ) -> Vec<Task<()>> {
-    let threads = parts.shards.count().div_ceil(2 * dirs.all().len());
+    let threads = parts.shards.count().div_ceil(2 * dirs.numbers().len());
     let interval = parts.config.broker.wal_reclaim_interval();
     let segment_bytes = parts.config.broker.wal_segment_bytes;
-    let start = |dir: &Arc<LogDir>| {
-        dir.wal.set_copy_threads(threads.min(reclaim::MAX_THREADS));
-        let state = (Arc::clone(dir), Arc::clone(&parts.partitions), metadata_applied.clone());
-        parts.env.start_restarting_job(Job::Reclaimer, state, move |(dir, partitions, applied)| async move {
+    let start = |number| {
+        let state = (Arc::clone(dirs), Arc::clone(&parts.partitions), metadata_applied.clone());
+        parts.env.start_restarting_job(Job::Reclaimer, state, move |(dirs, partitions, applied)| async move {
+            let dir = dirs.opened(number).await;
+            dir.wal.set_copy_threads(threads.min(reclaim::MAX_THREADS));
             let reclaiming = async {
-                let log = (dir.wal.clone(), Erasures::load(Arc::clone(&dir)));
+                let log = (dir.wal.clone(), Erasures::load(Arc::clone(dir)));
                 let (env, fatal) = (dir.env.clone(), dir.fatal.clone());
                 reclaim::run(env, interval, segment_bytes, log, partitions, applied, fatal).await;
             };
-            dir.while_online(reclaiming).await;
+            dir.until_failed(reclaiming).await;
         })
     };
-    dirs.all().iter().map(start).collect()
+    dirs.numbers().map(start).collect()
 }
 
 fn repair_and_compaction(
@@ -345,13 +345,8 @@ fn repair_and_compaction(
     find_unread: &FindUnread,
 ) -> (Repairs, SnapshotTransfers, LogJobs) {
     let (dirs, damaged) = (&disk.dirs, &disk.logs.damaged);
-    let ages: Arc<[Ages]> = dirs
-        .all()
-        .iter()
-        .map(|it| Ages::load(it.env.clone(), it.wal.clone(), Arc::clone(&it.root)))
-        .collect();
     let compaction = CompactionParts {
-        ages,
+        ages: dirs.numbers().map(|_| OnceLock::new()).collect(),
         env: parts.env.clone(),
         dirs: Arc::clone(dirs),
         partitions: Arc::clone(&parts.partitions),
@@ -359,6 +354,7 @@ fn repair_and_compaction(
         config: Arc::clone(&parts.live),
         sizes: parts.config.head_sizes,
     };
+    dirs.all().for_each(|dir| _ = compaction.ages(dir.number));
     let snapshot_transfers = SnapshotTransfers::new(
         compaction.clone(),
         cluster.clone(),

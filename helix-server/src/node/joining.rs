@@ -49,6 +49,9 @@ pub(super) async fn join(
         founding::check_peers(record, &configured_nodes)?;
     }
     check_cluster_id(&parts.config, storage.state.state())?;
+    // A new cluster would give the numbers of adopted logs to its own partitions.
+    let has_adopted = storage.state.state().founding.founded().is_none()
+        && !storage.state.directories().assigned.is_empty();
     let (leader_news, news) = mpsc::channel(LEADER_NEWS_QUEUE);
     let events = Arc::new(NodeEvents {
         leader_news,
@@ -64,7 +67,13 @@ pub(super) async fn join(
     });
     parts.env.start_job(Job::LeaderUpdates, NodeEvents::follow_leaders(Arc::downgrade(&events), news));
     let Some(listener) = listener else {
+        if has_adopted {
+            return Err(NodeError::Fatal(
+                "the log directories have a cluster's replicas: name its nodes with --peers".to_owned(),
+            ));
+        }
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
+        storage.confirm_directories(&founded)?;
         return Ok(Joined { storage, events, peers: None, founded });
     };
     let streams = parts.config.broker.peer_connections(parts.shards.count());
@@ -76,10 +85,12 @@ pub(super) async fn join(
         streams,
     )?);
     let mut search = founding::Search::new(&peers, &configured_nodes);
-    (search.only_joins, search.wanted) = (parts.config.only_joins, parts.config.cluster_id());
+    search.only_joins = parts.config.only_joins || has_adopted;
+    search.wanted = parts.config.cluster_id().or(storage.unconfirmed.cluster());
     search.obstacle = parts.obstacle.clone();
     search.patience = FOUNDING_PATIENCE;
     let founded = search.run(&parts.env, &mut storage.state, &mut founding_events).await?;
+    storage.confirm_directories(&founded)?;
     peers.join(&founded);
     Ok(Joined { storage, events, peers: Some(peers), founded: Arc::new(founded) })
 }

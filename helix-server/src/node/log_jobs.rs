@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use super::dir_watch;
+use super::late_dir::LateDir;
 use super::parts::Parts;
 use super::scrubber::Scrubber;
+use super::wal_opener::WalOpener;
+use crate::durable::secondary::Owner;
 use crate::env::{Job, Task};
-use crate::log_dirs::LogDir;
-use crate::shard::compaction::ages::Ages;
 use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
@@ -25,10 +26,18 @@ pub(super) struct LogJobs {
 
 impl LogJobs {
     /// Returns the tasks of the jobs, which the caller aborts once the shards have stopped.
-    pub(super) fn start(self, parts: &Parts) -> Vec<Task<()>> {
+    pub(super) fn start(self, parts: &Parts, owner: Owner) -> Vec<Task<()>> {
         let (env, mut tasks) = (&parts.env, Vec::new());
-        for (dir, ages) in self.compaction.dirs.all().iter().zip(self.compaction.ages.iter()) {
-            tasks.extend(self.start_for_dir(parts, dir, ages));
+        let dirs = &self.compaction.dirs;
+        for number in dirs.numbers() {
+            tasks.extend(self.start_for_dir(parts, number));
+            tasks.push(
+                env.start_job(Job::LogDirWatch, dir_watch::run(self.compaction.clone(), number, owner)),
+            );
+        }
+        for dir in dirs.offline().into_iter().filter(|dir| dir.hangs) {
+            let late = LateDir { opener: WalOpener::of(parts), dirs: Arc::clone(dirs), owner, dir };
+            tasks.push(env.start_job(Job::LogDirWatch, late.run(env.clone())));
         }
         tasks.push(env.start_restarting_job(Job::Repairer, self.repairs.clone(), Repairs::run));
         tasks.push(env.start_restarting_job(
@@ -43,33 +52,24 @@ impl LogJobs {
         tasks
     }
 
-    fn start_for_dir(&self, parts: &Parts, dir: &Arc<LogDir>, ages: &Ages) -> [Task<()>; 3] {
-        let env = &parts.env;
-        let scrubber = Scrubber {
-            shards: parts.shards.clone(),
-            env: dir.env.clone(),
-            wal: dir.wal.clone(),
-            directory: Arc::clone(&dir.root),
-            config: Arc::clone(&parts.live),
-            partitions: Arc::clone(&parts.partitions),
-            repairs: self.repairs.clone(),
-        };
-        [
-            env.start_restarting_job(
-                Job::Scrubber,
-                (Arc::clone(dir), scrubber),
-                |(dir, scrubber)| async move {
-                    dir.while_online(scrubber.run()).await;
-                },
-            ),
-            env.start_restarting_job(
-                Job::ArrivalTimes,
-                (Arc::clone(dir), ages.clone()),
-                |(dir, ages)| async move {
-                    dir.while_online(ages.run()).await;
-                },
-            ),
-            env.start_job(Job::LogDirWatch, dir_watch::run(parts, &self.compaction.dirs, dir)),
-        ]
+    fn start_for_dir(&self, parts: &Parts, number: usize) -> [Task<()>; 2] {
+        let scrubbing = parts.env.start_restarting_job(Job::Scrubber, self.clone(), move |jobs| async move {
+            let CompactionParts { dirs, shards, config, partitions, .. } = jobs.compaction;
+            let dir = dirs.opened(number).await;
+            let (env, wal, directory) = (dir.env.clone(), dir.wal.clone(), Arc::clone(&dir.root));
+            dir.until_failed(
+                Scrubber { env, wal, directory, config, partitions, repairs: jobs.repairs, shards }.run(),
+            )
+            .await;
+        });
+        let noting = parts.env.start_restarting_job(
+            Job::ArrivalTimes,
+            self.compaction.clone(),
+            move |parts| async move {
+                let dir = parts.dirs.opened(number).await;
+                dir.until_failed(parts.ages(number).clone().run()).await;
+            },
+        );
+        [scrubbing, noting]
     }
 }

@@ -1,6 +1,7 @@
 //! Runs one node: opens the disk, finds the cluster, starts the shards and serves clients. Before it stops,
 //! the node hands over its leaderships.
 
+mod adopted_dirs;
 mod announcements;
 mod arbitration;
 mod broker_parts;
@@ -12,6 +13,7 @@ mod dev;
 mod dir_balance;
 mod dir_copy;
 mod dir_moves;
+mod dir_return;
 mod dir_watch;
 mod disk;
 mod engine;
@@ -23,6 +25,7 @@ mod foreign_peers;
 mod hand_over;
 mod health;
 mod joining;
+mod late_dir;
 mod leader_return;
 pub mod listeners;
 mod log_jobs;
@@ -41,10 +44,12 @@ mod replanning;
 mod scrubber;
 mod secondary_dirs;
 mod storage;
+mod stored_logs;
 mod supervisor;
 mod suspect_log_keeper;
 mod takeover;
 mod upkeep;
+mod wal_opener;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,8 +157,7 @@ async fn run_node(
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
-    let Parts { env, config, shards, partitions, fatal, .. } = &parts;
-    let storage = storage::Opener { env, config, shards, partitions, fatal }.open()?;
+    let storage = storage::open(&parts)?;
     let disk = DiskWatch::start(&parts, &storage.dirs);
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
@@ -429,7 +433,6 @@ async fn serve(
     let Joined { mut storage, events, peers, founded } = joined;
     parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
     let (locks, votes) = (std::mem::take(&mut storage.directories), Arc::clone(&storage.votes));
-    let leftovers = std::mem::take(&mut storage.logs.leftovers);
     let engine = engine::start(parts, storage, &founded, peers, mailboxes)?;
     parts.supervisor.require_essential_jobs(true);
     let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
@@ -462,7 +465,7 @@ async fn serve(
         let accepting = listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?;
         let clients = parts.env.start_job(Job::KafkaListener, accepting);
         phase.send_replace(Phase::Serving);
-        let upkeep = upkeep::start(parts, &engine, &services, registration, progress.lagging, leftovers);
+        let upkeep = upkeep::start(parts, &engine, &services, registration, progress.lagging);
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, stop).await;

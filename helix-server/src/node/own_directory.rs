@@ -6,7 +6,7 @@ use std::{fs, io};
 use thiserror::Error;
 
 use super::NodeError;
-use super::secondary_dirs;
+use super::secondary_dirs::Survey;
 use super::storage::OpenStorageError;
 use crate::config::ServerConfig;
 use crate::config::kafka_volume;
@@ -120,8 +120,7 @@ pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
 
 /// Returns the directories that a start would leave offline. Changes nothing.
 pub(crate) fn check_log_dirs(env: &Env, config: &ServerConfig) -> io::Result<Vec<Offline>> {
-    let primary = env.platform().look_at_dir(&config.data_dir)?;
-    Ok(secondary_dirs::find(env, config, primary.as_deref())?.offline)
+    Ok(Survey::new(env, config).find_unlocked()?.offline)
 }
 
 fn own_state(stored: &[u8], config: &ServerConfig) -> Result<NodeState, StartError> {

@@ -1,4 +1,5 @@
 //! Fills the replicas of a directory again in the others, once it has been offline for `helix.heal.after.ms`.
+//! A replica that a move is adding doesn't wait for that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,19 +57,29 @@ impl Refills {
     /// The replicas that are due for a refill, by their leaders.
     fn due(&mut self, broker: &Broker) -> BTreeMap<NodeId, Vec<GroupId>> {
         let (dirs, mut by_leader) = (broker.dirs(), BTreeMap::<_, Vec<_>>::new());
-        for dir in dirs.offline() {
+        let offline = dirs.offline();
+        self.offline_since.retain(|id, _| offline.iter().any(|dir| dir.id == *id));
+        for dir in offline {
             self.offline_since.entry(dir.id).or_insert_with(Instant::now);
         }
-        let Some(after) = broker.config().refill_after().filter(|_| !self.offline_since.is_empty()) else {
+        if self.offline_since.is_empty() {
             return by_leader;
+        }
+        let (hosted, after) = (broker.hosted(), broker.config().refill_after());
+        let is_added = |group| {
+            hosted.image.moves().of(group).is_some_and(|one| one.adds(broker.parts.cluster.own_disk()))
         };
-        let hosted = broker.hosted();
         let is_filled = |group| broker.partition(group).is_some_and(|it| it.is_current());
         self.filling
             .retain(|&group, _| hosted.find(group).is_some() && !dirs.is_offline(group) && !is_filled(group));
         let is_due = |group: &GroupId| match dirs.locate(*group) {
             Location::Offline(id) => {
-                self.offline_since.get(&id).is_some_and(|since| since.elapsed() >= after)
+                is_added(*group)
+                    || self
+                        .offline_since
+                        .get(&id)
+                        .zip(after)
+                        .is_some_and(|(since, after)| since.elapsed() >= after)
             }
             location => location == Location::Lost,
         };
@@ -95,7 +106,7 @@ impl Refills {
         }
         let (dirs, config) = (broker.dirs(), broker.config());
         let fitting = dirs.uncordoned(&config).filter_map(|dir| {
-            let beside = self.filling.values().filter(|(other, _)| dirs.all()[*other].device == dir.device);
+            let beside = self.filling.values().filter(|(other, _)| dirs.get(*other).device == dir.device);
             let (needed, room) = (bytes + beside.map(|it| it.1).sum::<u64>(), dir.usage().room);
             let count = self.filling.values().filter(|it| it.0 == dir.number).count() as u64;
             room.takes(needed, true).then(|| ((room.for_healing - needed) / (count + 1), dir.number))

@@ -2,53 +2,109 @@
 //! each.
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use helix_raft::planted;
+use helix_raft::{ReplicaId, planted};
 use helix_wal::disk::Disk;
 use tracing::{info, warn};
 
-use crate::config::ServerConfig;
+use crate::config::{DiskReplacement, ServerConfig};
 use crate::durable::directories::{DirChange, DirId, Directories, Listed};
-use crate::durable::directory_match::{self, Matched, Offline};
-use crate::durable::layout::DataDir;
+use crate::durable::directory_match::{self, Matched, Offline, Settings, Trust};
+use crate::durable::layout::{DataDir, OpenDataDirError};
 use crate::durable::secondary::{self, Found};
 use crate::durable::start::StartDecision;
 use crate::durable::state::WriteMode;
-use crate::durable::state_file::Starting;
+use crate::durable::state_file::{Starting, WriteStateError};
 use crate::env::Env;
+use crate::env::hung_disk::{is_hang, unless_hung};
+use crate::log_dirs::LogDir;
+
+/// Any copy from before a start then differs from what a crash can leave.
+pub(super) const MARKS_PER_START: u64 = 2;
 
 pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).components().collect()
 }
 
-/// Changes nothing. `primary` is `None` if that doesn't exist.
-pub(super) fn find(env: &Env, config: &ServerConfig, primary: Option<&dyn Disk>) -> io::Result<Matched> {
-    check_apart(config)?;
-    let known = match primary.map(secondary::listed).transpose() {
-        // Opening the state file says what is wrong with it.
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(Matched::default()),
-        known => known?.flatten(),
-    };
-    let look = |path: &PathBuf| {
-        let found = env
-            .platform()
-            .look_at_dir(path)
-            .and_then(|it| it.map_or(Ok(Found::Blank), |it| secondary::look(&*it)));
-        (absolute(path), found.unwrap_or_else(|error| Found::Unusable(error.to_string())))
-    };
-    let mut found = Vec::from_iter(config.broker.secondary_dirs().iter().map(look));
-    if known.is_none()
-        && let Some(first @ Found::Secondary { .. }) = primary.map(secondary::look).transpose()?
-    {
-        found.push((absolute(&config.data_dir), first));
-    }
-    directory_match::matched(known.as_ref(), &found, config.broker.lost_dirs()).map_err(io::Error::other)
+/// Blocks on the disk.
+pub(super) fn look_at(env: &Env, path: &Path) -> io::Result<Found> {
+    env.platform().look_at_dir(path)?.map_or(Ok(Found::Blank), |it| secondary::look(&*it))
 }
 
-fn check_apart(config: &ServerConfig) -> io::Result<()> {
-    let paths =
-        Vec::from_iter(config.log_dirs().map(|it| it.canonicalize().unwrap_or_else(|_| absolute(it))));
+fn real_path(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| absolute(path))
+}
+
+/// Looks at the paths of `log.dirs`. Changes nothing.
+pub(super) struct Survey<'a> {
+    env: &'a Env,
+    config: &'a ServerConfig,
+    /// A second look doesn't wait for these again.
+    hung: Vec<PathBuf>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) const fn new(env: &'a Env, config: &'a ServerConfig) -> Self {
+        Self { env, config, hung: Vec::new() }
+    }
+
+    /// Like [`Self::find`], before the primary is locked or created.
+    pub(super) fn find_unlocked(&mut self) -> io::Result<Matched> {
+        self.find(self.env.platform().look_at_dir(&self.config.data_dir)?.as_deref())
+    }
+
+    /// `primary` is `None` if that doesn't exist.
+    pub(super) fn find(&mut self, primary: Option<&dyn Disk>) -> io::Result<Matched> {
+        let (config, mut found) = (self.config, self.look()?);
+        let known = match primary.map(secondary::listed).transpose() {
+            // Opening the state file says what is wrong with it.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(Matched::default()),
+            known => known?.flatten(),
+        };
+        let mut settings = Settings {
+            node: config.node_id,
+            lost: config.broker.lost_dirs(),
+            replaces_disk: config.replace_disk == DiskReplacement::Now,
+            has_peers: config.peers.iter().any(|peer| peer.node != config.node_id),
+        };
+        // A secondary directory can't become the primary.
+        if known.is_none()
+            && let Some(first @ Found::Secondary(_)) = primary.map(secondary::look).transpose()?
+        {
+            found.push((absolute(&config.data_dir), first));
+            settings.replaces_disk = false;
+        }
+        directory_match::matched(known.as_ref(), &found, settings).map_err(io::Error::other)
+    }
+
+    fn look(&mut self) -> io::Result<Vec<(PathBuf, Found)>> {
+        let paths = self.config.broker.secondary_dirs().iter().map(|path| absolute(path));
+        let paths = Vec::from_iter(paths.filter(|path| !self.hung.contains(path)));
+        let looks = unless_hung(paths.iter().cloned().map(|path| {
+            (self.env.of_directory(&path), move |env: &Env| {
+                env.as_one_operation(|| Ok((real_path(&path), look_at(env, &path)?)))
+            })
+        }));
+        let (mut found, mut real_paths) = (Vec::new(), vec![real_path(&self.config.data_dir)]);
+        for (path, look) in paths.into_iter().zip(looks) {
+            match look {
+                Ok((real, there)) => {
+                    real_paths.push(real);
+                    found.push((path, there));
+                }
+                Err(error) if is_hang(&error) => self.hung.push(path),
+                Err(error) => found.push((path, Found::Unusable(error.to_string()))),
+            }
+        }
+        found.extend(self.hung.iter().map(|path| (path.clone(), Found::Hung)));
+        check_apart(&real_paths).map(|()| found)
+    }
+}
+
+fn check_apart(paths: &[PathBuf]) -> io::Result<()> {
     match paths.iter().find(|path| paths.iter().filter(|other| path.starts_with(other)).count() > 1) {
         Some(path) => {
             Err(io::Error::other(format!("{} is listed twice, or lies within another entry", path.display())))
@@ -58,43 +114,55 @@ fn check_apart(config: &ServerConfig) -> io::Result<()> {
 }
 
 /// A directory that this process has locked.
+#[derive(Clone)]
 pub(super) struct Locked {
     pub(super) id: DirId,
     pub(super) env: Env,
-    pub(super) directory: DataDir,
+    pub(super) directory: Arc<DataDir>,
+    /// Equal for the directories of one file system.
+    pub(super) device: Option<u64>,
     /// See [`StartDecision::writes_intact`].
     pub(super) writes_intact: bool,
 }
 
 impl Locked {
-    fn open(env: &Env, config: &ServerConfig, id: DirId, path: &Path) -> io::Result<Self> {
-        let env = env.of_directory(path);
-        let directory =
-            env.platform().open_log_dir(path, config.log_dirs().count()).map_err(io::Error::other)?;
-        Ok(Self { id, directory: directory.map_disks(|disk| env.metered(disk)), env, writes_intact: true })
+    /// Blocks on the disk. `env` is that of the directory, which is one of `count`.
+    pub(super) fn open(env: &Env, id: DirId, path: &Path, count: usize) -> io::Result<Self> {
+        env.as_one_operation(|| match env.platform().open_log_dir(path, count) {
+            Ok(directory) => Ok(Self::of(env, id, directory.map_disks(|disk| env.metered(disk)))),
+            Err(error @ OpenDataDirError::InUse { .. }) => {
+                Err(io::Error::new(io::ErrorKind::WouldBlock, error))
+            }
+            Err(error) => Err(io::Error::other(error)),
+        })
     }
 
-    fn listed(&self) -> Listed {
+    pub(super) fn of(env: &Env, id: DirId, directory: DataDir) -> Self {
+        let device = directory.path().metadata().ok().map(|it| it.dev());
+        Self { id, env: env.clone(), directory: Arc::new(directory), device, writes_intact: true }
+    }
+
+    pub(super) fn listed(&self) -> Listed {
         Listed {
             path: self.directory.path().display().to_string(),
             file_system: self.directory.file_system().mounted,
             ..Listed::default()
         }
     }
+}
 
-    /// Leaves two marks, so that any copy from before this start differs from what a crash can leave.
-    pub(super) fn mark(&self, state: &mut Starting) -> io::Result<()> {
-        for _ in 0..2 {
-            let mark = state.directories().secondary[&self.id].mark + 1;
-            secondary::store_mark(&**self.directory.root(), mark)?;
-            let record = |all: &mut Directories| {
-                all.apply(DirChange::Marked(self.id, mark));
-                all.secondary.entry(self.id).and_modify(|it| it.has_failed = false);
-            };
-            state.change_directories(&[], record).map_err(io::Error::other)?;
-        }
-        Ok(())
+/// Leaves the marks of a start, which follow `last`. Each is recorded before the next.
+pub(super) fn leave_marks(
+    dir: &LogDir,
+    last: u64,
+    mut record: impl FnMut(DirChange) -> Result<(), WriteStateError>,
+) -> io::Result<()> {
+    for mark in last + 1..=last + MARKS_PER_START {
+        let root = Arc::clone(&dir.root);
+        dir.env.unless_hung(move |_| secondary::store_mark(&*root, mark))?;
+        record(DirChange::Marked(dir.id, mark)).map_err(io::Error::other)?;
     }
+    Ok(())
 }
 
 pub(super) struct Secondaries {
@@ -103,15 +171,48 @@ pub(super) struct Secondaries {
 }
 
 impl Secondaries {
-    pub(super) fn lock(env: &Env, config: &ServerConfig, mut matched: Matched) -> Self {
-        let mut locked = Vec::new();
-        for (id, path) in std::mem::take(&mut matched.present) {
-            match Locked::open(env, config, id, &path) {
-                Ok(one) => locked.push(one),
-                Err(error) => matched.offline.push(Offline { id, path, reason: error.to_string() }),
+    pub(super) fn lock(env: &Env, config: &ServerConfig, matched: Matched) -> io::Result<Self> {
+        let count = config.log_dirs().count();
+        let present = Vec::from_iter(matched.present.iter().map(|(id, (path, ..))| (*id, path.clone())));
+        let outcomes = unless_hung(present.iter().cloned().map(|(id, path)| {
+            (env.of_directory(&path), move |env: &Env| Locked::open(env, id, &path, count))
+        }));
+        let mut all = Self { locked: Vec::new(), matched };
+        for ((id, path), outcome) in present.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(one) => all.locked.push(one),
+                Err(error) => all.leave_offline(id, &path, &error)?,
             }
         }
-        Self { locked, matched }
+        Ok(all)
+    }
+
+    /// Fails for a directory that is being adopted: the node wouldn't know which replicas are offline.
+    pub(super) fn leave_offline(&mut self, id: DirId, path: &Path, error: &io::Error) -> io::Result<()> {
+        if self.trust(id) == Trust::Adopted {
+            return Err(io::Error::other(format!(
+                "{}: {error}. Or take it out of log.dirs until it works",
+                path.display()
+            )));
+        }
+        self.matched.offline.push(if is_hang(error) {
+            Offline::hung(id, path)
+        } else {
+            Offline::failed(id, path, error.to_string())
+        });
+        Ok(())
+    }
+
+    pub(super) fn trust(&self, id: DirId) -> Trust {
+        self.matched.present.get(&id).map_or(Trust::Current, |(.., trust)| *trust)
+    }
+
+    /// Whether the directory gets its marks only once the node has found its cluster.
+    pub(super) fn is_unconfirmed(&self, id: DirId, own: ReplicaId) -> bool {
+        self.matched
+            .present
+            .get(&id)
+            .is_some_and(|(_, label, trust)| *trust == Trust::Adopted || label.replica != own)
     }
 
     pub(super) fn judge(&mut self, decision: &mut StartDecision, all: &mut Directories, was_clean: bool) {
@@ -127,6 +228,14 @@ impl Secondaries {
             all.apply(DirChange::Failed(offline.id));
         }
         for one in &mut self.locked {
+            let (.., trust) = self.matched.present[&one.id];
+            if trust == Trust::Adopted {
+                one.writes_intact = false;
+                continue;
+            }
+            if trust != Trust::Current {
+                all.apply(DirChange::Failed(one.id));
+            }
             let (Listed { mark, has_failed, file_system, .. }, now) =
                 (all.secondary[&one.id].clone(), one.directory.file_system());
             let is_same = file_system.zip(now.mounted).is_none_or(|(then, now)| then == now);
@@ -150,14 +259,19 @@ impl Secondaries {
         state: &mut Starting,
     ) -> io::Result<()> {
         for path in &self.matched.new {
-            let one = Locked::open(env, config, DirId((env.random_u64() as u32).max(1)), path)?;
-            if !one.directory.wal().list()?.is_empty() {
-                return Err(io::Error::other(format!(
-                    "{} has a log of unknown origin: empty it",
-                    path.display()
-                )));
-            }
-            secondary::store_identity(&**one.directory.root(), one.id, state.decision().state.replica)?;
+            let id = DirId((env.random_u64() as u32).clamp(1, DirId::LOST.0 - 1));
+            let (new, count, replica) =
+                (path.clone(), config.log_dirs().count(), state.decision().state.replica);
+            let added = env.of_directory(path).unless_hung(move |env| {
+                let one = Locked::open(env, id, &new, count)?;
+                if !one.directory.wal().list()?.is_empty() {
+                    return Err(io::Error::other("it has a log of unknown origin; list an empty one"));
+                }
+                secondary::store_identity(&**one.directory.root(), id, replica).map(|()| one)
+            });
+            let one = added.map_err(|error| {
+                io::Error::other(format!("{} can't become a log directory: {error}", path.display()))
+            })?;
             state
                 .change_directories(&[], |all| _ = all.secondary.insert(one.id, one.listed()))
                 .map_err(io::Error::other)?;

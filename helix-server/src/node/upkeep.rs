@@ -13,7 +13,6 @@ use super::{announcements, arbitration, cut_links, dev, dir_moves, object_deleti
 use crate::api::Services;
 use crate::broker::Broker;
 use crate::env::{Job, Task};
-use crate::log_dirs::Leftovers;
 use crate::monitor::unread;
 use crate::node::parts::Parts;
 use crate::tier::worker;
@@ -26,7 +25,6 @@ pub(super) fn start(
     services: &Arc<Services>,
     registration: Registration,
     lagging: watch::Sender<Option<usize>>,
-    leftovers: Leftovers,
 ) -> Vec<Task<()>> {
     let (env, broker, asked) = (&parts.env, &services.broker, Arc::downgrade(services));
     // A node starts serving only once.
@@ -35,7 +33,7 @@ pub(super) fn start(
     let mut tasks = Vec::new();
     tasks.extend(start_node_jobs(parts, engine, broker, registration, lagging));
     tasks.extend(start_replication_jobs(engine, broker));
-    tasks.extend(start_storage_jobs(engine, broker, leftovers));
+    tasks.extend(start_storage_jobs(engine, broker));
     tasks.push(env.start_restarting_job(Job::SchemaLossCheck, Arc::clone(services), |services| async move {
         services.schemas.note_losses().await;
     }));
@@ -95,7 +93,7 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
 }
 
 /// Starts the jobs for tiered storage and the log directories.
-fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>, leftovers: Leftovers) -> [Task<()>; 5] {
+fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 5] {
     let env = broker.env();
     let tiering = (Arc::clone(&engine.tier), broker.parts.shards.clone(), engine.repairs.clone());
     [
@@ -103,7 +101,7 @@ fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>, leftovers: Leftover
             worker::run(tier, shards, repairs)
         }),
         env.start_restarting_job(Job::ObjectDeletion, Arc::clone(broker), object_deletion::run),
-        env.start_job(Job::LogDirMoves, dir_moves::run(Arc::clone(broker), leftovers)),
+        env.start_job(Job::LogDirMoves, dir_moves::run(Arc::clone(broker))),
         env.start_restarting_job(Job::LogDirRecovery, Arc::clone(broker), refill::run),
         env.start_restarting_job(Job::FullDiskRetention, Arc::clone(broker), |broker| async move {
             broker.trim_while_full().await;

@@ -99,7 +99,7 @@ pub(crate) struct ShardContext {
     /// Records in the node's state file which logs are suspect, and which are verified again.
     pub(crate) findings: mpsc::UnboundedSender<SuspectLogUpdate>,
     /// Groups whose log in the WAL is unusable.
-    pub(crate) unusable: Arc<BTreeSet<GroupId>>,
+    pub(crate) unusable: BTreeSet<GroupId>,
     pub(crate) repairs: Repairs,
     pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) founded: Arc<FoundedCluster>,

@@ -1,12 +1,13 @@
-//! Gives new replicas their log directories, and closes those whose directory has failed.
+//! Gives new replicas their log directories, closes those whose directory is offline, and opens them again.
 
 use std::sync::Arc;
 
 use helix_raft::{GroupId, planted};
 
+use super::checkpoint::stored_section;
 use super::core::Shard;
 use super::life_cycle::ReplicaEvent;
-use super::mailbox::{DirMessage, ShardMessage};
+use super::mailbox::{DirMessage, FoundLogs, ShardMessage};
 use crate::durable::directories::{DirChange, DirId};
 use crate::ids::METADATA_GROUP;
 use crate::log_dirs::{Location, LogDir};
@@ -14,12 +15,19 @@ use crate::log_dirs::{Location, LogDir};
 impl Shard {
     pub(super) fn on_dir_message(&mut self, message: DirMessage) {
         match message {
-            DirMessage::Failed => {
+            DirMessage::Failed(_done) => {
                 // Votes must not stay behind in the core.
                 self.process_ready();
                 let groups = self.replicas.hosted().map(|(group, _)| group);
                 for group in Vec::from_iter(groups.filter(|it| self.context.dirs.is_offline(*it))) {
                     self.take_offline(group);
+                }
+            }
+            DirMessage::Found(id, found, _done) => self.take_logs(id, &found),
+            DirMessage::Returned => {
+                let groups = self.replicas.hosted().map(|(group, _)| group);
+                for group in Vec::from_iter(groups.filter(|it| !self.context.dirs.is_offline(*it))) {
+                    self.guarded(group, |it| _ = it.change_state(group, ReplicaEvent::DirectoryReturned));
                 }
             }
             DirMessage::Recorded(group, dir) => self.guarded(group, |it| it.on_recorded(group, dir)),
@@ -104,6 +112,35 @@ impl Shard {
         if group != METADATA_GROUP {
             self.change_state(group, ReplicaEvent::DirectoryFailed);
         }
+    }
+
+    /// Keeps what concerns this shard's replicas in that directory, until they open.
+    fn take_logs(&mut self, id: DirId, found: &FoundLogs) {
+        let (dirs, shards, number) =
+            (Arc::clone(&self.context.dirs), self.context.shards.clone(), self.context.number);
+        let counts = |group: &GroupId| {
+            shards.shard_of(*group) == number && dirs.locate(*group) == Location::Offline(id)
+        };
+        Arc::make_mut(&mut self.context.recovering).mark(found.recovering.iter().copied().filter(counts));
+        self.context.damaged.mark(found.damaged.iter().copied().filter(counts));
+        self.context.unusable.extend(found.unusable.iter().copied().filter(counts));
+        for (&group, log) in found.logs.iter().filter(|(group, _)| counts(group)) {
+            self.name_segments(group, &stored_section(log).unwrap_or_default());
+            self.recovered.insert(group, log.clone());
+        }
+    }
+
+    /// A replica opens with a term and vote that are on disk. `on_recorded` continues then.
+    pub(super) fn store_vote(&self, group: GroupId) {
+        let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
+        let recorded = ShardMessage::Dir(DirMessage::Recorded(group, self.context.dir(group).number));
+        let Some(hard_state) = self.replicas.record(group).hard_state else {
+            return shards.send(group, recorded);
+        };
+        self.context.votes.persist(group, hard_state, move |stored| match stored {
+            Ok(()) => shards.send(group, recorded),
+            Err(error) => fatal.report_disk(format!("a vote could not be stored: {error}")),
+        });
     }
 
     /// This node stays alive, so the followers would take seconds to miss their leader.

@@ -13,7 +13,6 @@ use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
 use crate::partition::clean_section::CleanedSegmentId;
-use crate::partition::reader::salvage::Salvage;
 
 /// The pause after a file could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -52,7 +51,11 @@ impl Shard {
         // The learner of a shrunk pair may have the last copy of earlier records.
         let has_voted =
             status.membership.is_voter(self.context.me) || status.membership.lone_voter().is_some();
-        is_takeover_between(last, term) && has_voted && !is_harmless
+        // A log that has outlived its primary directory has voted under another replica id.
+        let is_adopted = status.recovering
+            && !status.membership.voters.is_empty()
+            && !status.membership.contains(self.context.me);
+        is_takeover_between(last, term) && (has_voted || is_adopted) && !is_harmless
     }
 
     /// Sends `done` to the shard once the file is written.
@@ -96,24 +99,15 @@ impl Shard {
     }
 
     pub(super) fn diverged_file(&self, group: GroupId) -> DivergedFile {
-        let (image, config) = (self.context.image.load(), self.context.config.get());
-        let named = image.topics().find_map(|topic| {
-            Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
-        });
-        let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
-        let view = self.context.partitions.get(group);
-
-        DivergedFile {
-            replica: Salvage {
-                wal: self.context.dir(group).wal.clone(),
-                group,
-                view,
-                topic,
-                partition,
-                after: None,
-            },
-            directory: Arc::clone(&self.context.directory),
-            free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes,
-        }
+        let (context, wal) = (&self.context, self.context.dir(group).wal.clone());
+        let mut file = DivergedFile::new(
+            group,
+            wal,
+            &context.image.load(),
+            &context.config.get(),
+            Arc::clone(&context.directory),
+        );
+        file.replica.view = context.partitions.get(group);
+        file
     }
 }

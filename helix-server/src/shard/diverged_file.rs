@@ -4,9 +4,14 @@
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
+use helix_raft::{GroupId, TAKEOVER_TERMS, Takeover, Term, is_takeover_between};
+use helix_wal::Wal;
 use helix_wal::disk::{Disk, DiskFile};
 use tracing::{error, warn};
 
+use super::checkpoint::stored_section;
+use crate::config::BrokerConfig;
+use crate::controller::image::ClusterImage;
 use crate::entry::ToWal;
 use crate::partition::reader::salvage::Salvage;
 
@@ -29,6 +34,32 @@ impl std::fmt::Debug for DivergedFile {
 }
 
 impl DivergedFile {
+    /// The file for a replica that is not open.
+    pub(crate) fn new(
+        group: GroupId,
+        wal: Wal,
+        image: &ClusterImage,
+        config: &BrokerConfig,
+        directory: Arc<dyn Disk>,
+    ) -> Self {
+        let named = image.topics().find_map(|topic| {
+            Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
+        });
+        let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
+        let replica =
+            Salvage { wal, group, view: None, stored_section: Arc::default(), topic, partition, after: None };
+        Self { replica, directory, free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes }
+    }
+
+    /// Like [`Self::write`], if a takeover since the end of the log may have been forced. `last` is the newest one.
+    pub(crate) fn write_if_given_up(mut self, last: Option<Takeover>) -> bool {
+        let Some(last) = last else { return true };
+        let Ok(log) = self.replica.wal.read_group(self.replica.group.to_wal()) else { return false };
+        let end = Term(log.bounds.last_term.0 + if last.forced { 0 } else { TAKEOVER_TERMS });
+        self.replica.stored_section = Arc::new(stored_section(&log).unwrap_or_default());
+        !is_takeover_between(end, last.term) || self.write()
+    }
+
     /// Returns whether the file exists now, or the replica has no records.
     pub(crate) fn write(&self) -> bool {
         let Salvage { wal, group, topic, partition, .. } = &self.replica;
@@ -38,7 +69,7 @@ impl DivergedFile {
             return true;
         };
         // A sole voter begins a term with each start, but only another takeover means other records.
-        let takeovers = log.last_term.0 / helix_raft::TAKEOVER_TERMS;
+        let takeovers = log.last_term.0 / TAKEOVER_TERMS;
         let file =
             format!("given-up-{topic:.160}-{partition}.{}.{takeovers}.{}.jsonl", group.0, log.next_offset.0);
         if self.directory.list().is_ok_and(|names| names.contains(&file)) {

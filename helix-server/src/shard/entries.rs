@@ -27,7 +27,7 @@ pub(super) fn snapshot_record(group: GroupId, snapshot: &Snapshot<Command>) -> R
 }
 
 /// The WAL record that deletes a group for good.
-pub(super) fn delete_record(group: helix_wal::GroupId) -> Record {
+pub(crate) fn delete_record(group: helix_wal::GroupId) -> Record {
     Record {
         group,
         kind: RecordKind::Delete,

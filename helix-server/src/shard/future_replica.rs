@@ -27,6 +27,12 @@ pub(crate) fn bare_snapshot(group: GroupId, (index, term, offset): (Index, Term,
     snapshot_record(group, &empty.into_snapshot(index, term, offset))
 }
 
+/// Whether a log is the copy of a move that has lost its beginning, and has not got the partition's state yet.
+pub(crate) fn is_unfinished(log: &RecoveredGroup) -> bool {
+    let bare = bare_snapshot(GroupId(0), Default::default()).payload.to_bytes();
+    log.checkpoint.as_ref().is_some_and(|it| it.record.index.0 > 0 && it.record.payload.to_bytes() == bare)
+}
+
 impl Shard {
     /// Closes a replica for the end of its move. Dropping `reply` says that the replica is not ready, and
     /// stays open.
@@ -96,7 +102,7 @@ impl Shard {
         state: Vec<Record>,
         done: oneshot::Sender<()>,
     ) {
-        let dir = Arc::clone(&self.context.dirs.all()[number]);
+        let dir = Arc::clone(self.context.dirs.get(number));
         let Some(bounds) = dir.wal.bounds(group.to_wal()) else { return };
         if !self.change_state(group, ReplicaEvent::CopyEnded) {
             return;

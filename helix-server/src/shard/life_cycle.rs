@@ -23,8 +23,8 @@ pub(super) enum State {
     Open,
     /// The end of the log is being copied to another directory.
     Moving,
-    /// The replica's directory is offline or lost.
-    Offline,
+    /// The replica's directory is offline or lost. A reset that this has interrupted continues if it returns.
+    Offline(Option<AfterReset>),
     /// The log is being deleted.
     Resetting(AfterReset),
     /// The partition has moved to other nodes. Only term and vote are left, because it may move back.
@@ -36,7 +36,7 @@ pub(super) enum State {
 /// Where a replica that is about to open comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The replica is new, or its log is from an earlier process.
+    /// The replica is new, or its log is from an earlier process or from before a hang.
     Start,
     /// The replica has moved between log directories.
     Move,
@@ -75,6 +75,8 @@ pub(super) enum ReplicaEvent {
     DirectoryRecorded,
     /// The replica's directory has gone offline.
     DirectoryFailed,
+    /// The replica's directory had hung, and is online again.
+    DirectoryReturned,
     /// The replica may start with an empty log in this directory.
     RefillAllowed(usize),
     /// The shard has read the log, and the replica can serve with it.
@@ -124,6 +126,10 @@ pub(super) enum Effect {
     RequestRepair(Index),
     /// Put the replica in service with the log that was read.
     Serve,
+    /// Wait until term and vote are durable.
+    StoreVote,
+    /// Save the records in a file, and record the log as suspect.
+    GiveUp,
     /// Delete the log.
     DeleteLog,
     /// Delete the log of a partition that has moved away.
@@ -165,7 +171,10 @@ pub(super) fn next(state: State, event: ReplicaEvent) -> Option<(State, Effect)>
         (State::Absent, Event::Assigned(location)) => arrive(Origin::Start, location),
         (State::Released, Event::Assigned(location)) => arrive(Origin::Release, location),
         (Resetting(AfterReset::Close), Event::Assigned(_)) => (Resetting(AfterReset::Open), Effect::Wait),
-        (AwaitsDirectory(_) | Moving | Offline, Event::Assigned(_)) => (state, Effect::Wait),
+        (Offline(Some(AfterReset::Close)), Event::Assigned(_)) => {
+            (Offline(Some(AfterReset::Open)), Effect::Wait)
+        }
+        (AwaitsDirectory(_) | Moving | Offline(_), Event::Assigned(_)) => (state, Effect::Wait),
         (AwaitsDirectory(origin), Event::DirectoryRecorded) => (Opening, Effect::Open(origin)),
 
         (Opening, Event::Loaded) | (Marking, Event::MarkedRecovering) => (Open, Effect::Serve),
@@ -180,7 +189,7 @@ pub(super) fn next(state: State, event: ReplicaEvent) -> Option<(State, Effect)>
             (Resetting(AfterReset::Recover), Effect::Wait)
         }
         (Open, Event::MovedAway) => (Resetting(AfterReset::Close), Effect::Release),
-        (Offline, Event::RefillAllowed(dir)) => (Resetting(AfterReset::Refill), Effect::Refill(dir)),
+        (Offline(_), Event::RefillAllowed(dir)) => (Resetting(AfterReset::Refill), Effect::Refill(dir)),
         (Resetting(_), Event::MarkedRecovering) => (state, Effect::DeleteLog),
         (Resetting(after), Event::LogDeleted) => after_deletion(after),
         (Resetting(AfterReset::Refill), Event::DirectoryRecorded) => (Opening, Effect::EndRefill),
@@ -188,7 +197,12 @@ pub(super) fn next(state: State, event: ReplicaEvent) -> Option<(State, Effect)>
         (Open, Event::CopyCaughtUp) => (Moving, Effect::Wait),
         (Moving, Event::CopyEnded) => (AwaitsDirectory(Origin::Move), Effect::Wait),
 
-        (_, Event::DirectoryFailed) if state.is_hosted() => (Offline, Effect::Wait),
+        (Offline(None), Event::DirectoryReturned) => (AwaitsDirectory(Origin::Start), Effect::StoreVote),
+        (Offline(Some(after @ AfterReset::Recover)), Event::DirectoryReturned) => {
+            (Resetting(after), Effect::GiveUp)
+        }
+        (Offline(Some(after)), Event::DirectoryReturned) => (Resetting(after), Effect::DeleteLog),
+        (_, Event::DirectoryFailed) if state.is_hosted() => (offline(state), Effect::Wait),
         (_, Event::Failed) if state.is_hosted() => (State::Failed, Effect::Wait),
         (_, Event::Deleted) => (State::Absent, Effect::Wait),
         _ => return None,
@@ -199,8 +213,17 @@ const fn arrive(origin: Origin, location: Location) -> (State, Effect) {
     match location {
         Location::Online(_) => (State::Opening, Effect::Open(origin)),
         Location::Nowhere => (State::AwaitsDirectory(origin), Effect::ChooseDirectory),
-        Location::Offline(_) => (State::Offline, Effect::Wait),
-        Location::Lost => (State::Offline, Effect::ChooseRefill),
+        Location::Offline(_) => (offline(State::AwaitsDirectory(origin)), Effect::Wait),
+        Location::Lost => (offline(State::AwaitsDirectory(origin)), Effect::ChooseRefill),
+    }
+}
+
+const fn offline(before: State) -> State {
+    match before {
+        State::Offline(_) => before,
+        State::Resetting(after) => State::Offline(Some(after)),
+        State::AwaitsDirectory(Origin::Release) => State::Offline(Some(AfterReset::Open)),
+        _ => State::Offline(None),
     }
 }
 

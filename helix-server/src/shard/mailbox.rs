@@ -5,7 +5,7 @@
 //! produce requests and peer messages hold permits until they have been processed.
 
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use helix_raft::{
     Takeover, Term,
 };
 use helix_wal::Offset;
+use helix_wal::RecoveredGroup;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -26,6 +27,7 @@ use crate::controller::arbiter::VoteRequest;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::proposed::Proposed;
 use crate::controller::takeover_rules::Standing;
+use crate::durable::directories::DirId;
 use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, ReplicaState};
@@ -201,8 +203,12 @@ pub(crate) enum PairMessage {
 /// Directories are named by their numbers.
 #[derive(Debug)]
 pub(crate) enum DirMessage {
-    /// A directory has gone offline.
-    Failed,
+    /// A directory has gone offline. The sender is dropped once its replicas are closed.
+    Failed(oneshot::Sender<Vec<()>>),
+    /// An offline directory is about to return with these logs. The sender is dropped once the shard has them.
+    Found(DirId, Arc<FoundLogs>, oneshot::Sender<Vec<()>>),
+    /// A directory is online again.
+    Returned,
     /// The state file has this directory for the group.
     Recorded(GroupId, usize),
     /// An offline replica may start empty in this directory.
@@ -286,6 +292,16 @@ pub(crate) struct WantedPartition {
     /// Whether the group was created after this node started. Then no earlier crash can have lost any of its
     /// entries here.
     pub is_new: bool,
+}
+
+/// What the node has found in a log directory after the start.
+#[derive(Debug, Default)]
+pub(crate) struct FoundLogs {
+    pub(crate) logs: HashMap<GroupId, RecoveredGroup>,
+    pub(crate) recovering: Vec<GroupId>,
+    /// Those of the recovering logs that may lack synced entries too.
+    pub(crate) damaged: Vec<GroupId>,
+    pub(crate) unusable: BTreeSet<GroupId>,
 }
 
 /// A request for the status of groups.
@@ -471,8 +487,17 @@ impl Shards {
         (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Move(message())));
     }
 
-    pub(crate) fn directory_failed(&self) {
-        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Dir(DirMessage::Failed)));
+    pub(crate) async fn close_offline_replicas(&self) {
+        self.ask_all(|done| ShardMessage::Dir(DirMessage::Failed(done))).await;
+    }
+
+    pub(crate) async fn offer_logs(&self, id: DirId, found: FoundLogs) {
+        let found = Arc::new(found);
+        self.ask_all(|done| ShardMessage::Dir(DirMessage::Found(id, Arc::clone(&found), done))).await;
+    }
+
+    pub(crate) fn reopen_replicas(&self) {
+        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Dir(DirMessage::Returned)));
     }
 
     pub(crate) async fn consent_to_refill(&self, group: GroupId, epoch: i32, follower: ReplicaId) -> bool {

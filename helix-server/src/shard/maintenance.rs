@@ -119,7 +119,7 @@ impl Shard {
         for (dir, records) in by_dir {
             // A missing checkpoint only makes the next start slower. A WAL that has failed reports that
             // itself.
-            self.context.dirs.all()[dir].append(records, Durability::PageCache, |result| {
+            self.context.dirs.get(dir).append(records, Durability::PageCache, |result| {
                 if let Err(error) = result {
                     warn!(%error, "checkpoints were not written");
                 }

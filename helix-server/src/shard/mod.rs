@@ -16,7 +16,7 @@ mod core;
 mod damage;
 mod directories;
 mod diverged;
-mod diverged_file;
+pub(crate) mod diverged_file;
 mod early;
 pub(crate) mod entries;
 mod force_election;

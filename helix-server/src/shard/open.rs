@@ -124,7 +124,7 @@ impl Shard {
             Contents::Recovered(recovered) => Some(*recovered),
             _ => self.recovered.remove(&group),
         };
-        if self.context.unusable.contains(&group) && !self.has_been_open(group) {
+        if self.context.unusable.contains(&group) {
             if at_damage == AtDamage::Wait && group != METADATA_GROUP && self.is_only_replica(group) {
                 return self.await_repair(group, recovered, Damage::WHOLE_LOG);
             }
@@ -173,8 +173,12 @@ impl Shard {
     }
 
     /// What the start of the node has found out about a log no longer holds once the replica has been open.
-    fn has_been_open(&self, group: GroupId) -> bool {
-        self.replicas.record(group).hard_state.is_some()
+    fn is_recovering(&self, group: GroupId) -> bool {
+        let record = self.replicas.record(group);
+        let is_suspect = record.hard_state.is_none()
+            && (!record.assignment.is_new || planted("young-is-suspect"))
+            && self.context.recovering.contains(group);
+        is_suspect || record.reopens_recovering
     }
 
     /// Returns a replica as of its checkpoint, and the last entry that the checkpoint includes.
@@ -191,10 +195,7 @@ impl Shard {
         let membership = resume.membership.unwrap_or_else(|| assignment.initial_membership(self.context.me));
         let mut options = GroupOptions::new(membership, self.required_of(group));
         options.hard_state = self.hard_state(group)?;
-        options.recovering = (!assignment.is_new || planted("young-is-suspect"))
-            && self.context.recovering.contains(group)
-            && !self.has_been_open(group)
-            && !planted("recovering-votes");
+        options.recovering = self.is_recovering(group) && !planted("recovering-votes");
         if options.recovering {
             warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
         }

@@ -244,8 +244,7 @@ impl Shard {
         let (mut runs, mut last_dir) = (writes.runs, None);
         runs.sort_by_key(|run| run.dir);
         for run in runs {
-            let (shards, fatal) =
-                (self.context.shards.clone(), self.context.dirs.all()[run.dir].fatal.clone());
+            let (shards, fatal) = (self.context.shards.clone(), self.context.dirs.get(run.dir).fatal.clone());
             let permits = (last_dir.replace(run.dir) != Some(run.dir)).then(|| permits.clone());
             let (positions, durability) = (run.positions, run.durability);
             let wal_durability = to_wal(durability);
@@ -260,7 +259,7 @@ impl Shard {
                     .shards
                     .send(shard_of, ShardMessage::Stored { positions: positions.clone(), durability });
             }
-            self.context.dirs.all()[run.dir].append(run.records, wal_durability, move |result| {
+            self.context.dirs.get(run.dir).append(run.records, wal_durability, move |result| {
                 drop(permits);
                 match result {
                     Ok(()) => shards.send_during(
@@ -273,7 +272,7 @@ impl Shard {
             });
         }
         for (dir, positions) in writes.syncs {
-            self.sync(&self.context.dirs.all()[dir], positions);
+            self.sync(self.context.dirs.get(dir), positions);
         }
     }
 

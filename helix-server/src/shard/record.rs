@@ -25,6 +25,8 @@ pub(super) struct ReplicaRecord {
     pub(super) is_being_saved: bool,
     /// Whether the replica was the only voter where its readable log ends. The lone one of a pair is not meant.
     pub(super) is_sole_voter: bool,
+    /// Whether the log was suspect when the replica was closed, or has become so since.
+    pub(super) reopens_recovering: bool,
 }
 
 /// What the metadata says about a replica.
@@ -74,6 +76,7 @@ impl ReplicaRecord {
             contents: Contents::Nothing,
             is_being_saved: false,
             is_sole_voter: false,
+            reopens_recovering: false,
         }
     }
 
@@ -101,7 +104,7 @@ impl ReplicaRecord {
             (State::Moving | State::Resetting(_) | State::Released, Contents::Nothing) => {
                 self.hard_state.is_some()
             }
-            (State::AwaitsDirectory(_) | State::Offline | State::Failed, Contents::Nothing) => true,
+            (State::AwaitsDirectory(_) | State::Offline(_) | State::Failed, Contents::Nothing) => true,
             _ => false,
         }
     }

@@ -12,7 +12,8 @@ use crate::partition::view::Leadership;
 impl Shard {
     /// Lets an offline replica start with an empty log in another directory.
     pub(super) fn refill(&mut self, group: GroupId, dir: usize) {
-        if !self.context.dirs.all()[dir].is_offline() {
+        // Its own directory may have returned since the leader has consented.
+        if self.context.dirs.is_offline(group) && !self.context.dirs.get(dir).is_offline() {
             self.change_state(group, ReplicaEvent::RefillAllowed(dir));
         }
     }
@@ -22,7 +23,7 @@ impl Shard {
             self.replicas.record_mut(group).hard_state = None;
         }
         self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
-        self.context.dirs.reserve(group, &self.context.dirs.all()[dir]);
+        self.context.dirs.reserve(group, self.context.dirs.get(dir));
         self.recovered.remove(&group);
         self.delete_log(group);
         self.context.metrics.replica_reset();

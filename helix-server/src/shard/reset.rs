@@ -82,6 +82,9 @@ impl Shard {
     /// The state file records the replica as recovering, so its log may now be truncated or deleted.
     pub(super) fn on_marked_recovering(&mut self, group: GroupId) {
         self.context.damaged.mark([group]);
+        if let Some(record) = self.replicas.find_mut(group) {
+            record.reopens_recovering = true;
+        }
         self.change_state(group, ReplicaEvent::MarkedRecovering);
     }
 
@@ -116,6 +119,8 @@ impl Shard {
     /// The log has been deleted: opens the replica again, empty, unless it is released.
     pub(super) fn end_reset(&mut self, group: GroupId, after: AfterReset) -> Result<(), String> {
         self.context.env.show(group, &Event::LogDiscarded);
+        self.context.unusable.remove(&group);
+        self.recovered.remove(&group);
         let obsolete = self.name_segments(group, &CleanSection::default());
         self.delete_obsolete(group, &obsolete);
         // No group counts on a released log, whatever it has lost.

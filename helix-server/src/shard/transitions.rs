@@ -51,6 +51,8 @@ impl Shard {
             Effect::Reload(at_damage) => self.load(group, at_damage)?,
             Effect::RequestRepair(index) => self.request_repair(group, index),
             Effect::Serve => self.serve(group)?,
+            Effect::StoreVote => self.store_vote(group),
+            Effect::GiveUp => self.give_up(group, None, true),
             Effect::DeleteLog => self.delete_log(group),
             Effect::Release => self.begin_release(group),
             Effect::Refill(dir) => self.begin_refill(group, dir)?,
@@ -66,9 +68,11 @@ impl Shard {
 
     /// Removes a replica from Raft, from the clients' view and from every queue of work. Its record stays.
     fn remove_replica(&mut self, group: GroupId, next: State) {
+        self.replicas.record_mut(group).reopens_recovering =
+            self.raft.status(group).is_some_and(|it| it.recovering);
         self.raft.remove_group(group);
         // The node stays alive, so the others would not notice that the group has lost its leader.
-        if matches!(next, State::Moving | State::Offline) {
+        if matches!(next, State::Moving | State::Offline(_)) {
             let term = self.replicas.record(group).hard_state.unwrap_or_default().term;
             self.on_role_changed(group, RoleChange { role: Role::Follower, term, leader: None });
         }

@@ -35,7 +35,7 @@ impl DirCheck {
         for dir in broker.dirs().online().skip(1) {
             let sample = dir.env.disk_meter().sample();
             if INTERVAL * wait(&sample) >= timeout && self.prompt_for > 2 * PROMPT_BELOW {
-                dir.fatal.report(format!("it has not responded for {} s", timeout.as_secs()));
+                broker.dirs().suspend(dir);
             }
             self.unreadable.extend(sample.has_failed_read.then_some(dir.number));
             worst = worst.worse(sample);
@@ -46,9 +46,14 @@ impl DirCheck {
 
 pub(super) fn findings(broker: &Broker, disk: &DiskReport) -> Vec<Finding> {
     let offline = broker.dirs().offline().into_iter().map(|dir| {
+        let cure = if dir.hangs {
+            "It returns by itself once its disk responds"
+        } else {
+            "Repair or mount it, and restart the node"
+        };
         let advice = format!(
-            "{dir}. Repair or mount it, and restart the node. If it is lost for good, mount an empty disk \
-             or take the path out of log.dirs, and restart with helix.log.dirs.lost={}.",
+            "{dir}. {cure}. If it is lost for good, mount an empty disk or take the path out of log.dirs, \
+             and restart with helix.log.dirs.lost={}.",
             dir.id
         );
         Condition::LogDirOffline.found(broker.node(), advice)
@@ -66,7 +71,7 @@ pub(super) fn impaired(broker: &Broker, findings: &[Finding]) -> Impaired {
         for group in broker.hosted().groups_of(|_| true) {
             match dirs.locate(group) {
                 Location::Offline(_) | Location::Lost => _ = found.offline.insert(group),
-                Location::Online(dir) if dirs.all()[dir].usage().is_full => _ = found.full.insert(group),
+                Location::Online(dir) if dirs.get(dir).usage().is_full => _ = found.full.insert(group),
                 Location::Online(_) | Location::Nowhere => {}
             }
         }

@@ -24,6 +24,8 @@ pub(crate) struct Salvage {
     pub(crate) group: helix_raft::GroupId,
     /// `None` if it is not open.
     pub(crate) view: Option<Arc<PartitionView>>,
+    /// The clean section of a replica that is not open.
+    pub(crate) stored_section: Arc<CleanSection>,
     pub(crate) topic: String,
     pub(crate) partition: i32,
     /// Only the log after this entry is wanted.
@@ -36,7 +38,7 @@ impl Salvage {
     }
 
     fn clean_section(&self) -> Arc<CleanSection> {
-        self.view.as_ref().map(|view| view.clean_section()).unwrap_or_default()
+        self.view.as_ref().map_or_else(|| Arc::clone(&self.stored_section), |view| view.clean_section())
     }
 
     /// Writes the lines of `consume --json`, without aborted records. Returns the number of unreadable places.
@@ -173,9 +175,17 @@ mod tests {
         wal.step_until_idle();
         let mut out = Vec::new();
         assert_eq!(
-            Salvage { wal, group, view: None, topic: "t".into(), partition: 0, after: None }
-                .export(&mut out)
-                .unwrap(),
+            Salvage {
+                wal,
+                group,
+                view: None,
+                stored_section: Arc::default(),
+                topic: "t".into(),
+                partition: 0,
+                after: None
+            }
+            .export(&mut out)
+            .unwrap(),
             0
         );
         let lines = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();

@@ -32,7 +32,7 @@ impl Shard {
             return self.allow_up_to(group, end);
         }
         let (ages, shards) =
-            (self.context.snapshot_transfers.parts().ages[view.dir()].clone(), self.context.shards.clone());
+            (self.context.snapshot_transfers.parts().ages(view.dir()).clone(), self.context.shards.clone());
         self.context.env.spawn_blocking(move || match ages.first_protected(&view) {
             Ok(young) => {
                 view.compaction_status().checked_lag_ms = if young >= end { min_lag_ms } else { 0 };

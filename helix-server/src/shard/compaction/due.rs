@@ -78,7 +78,7 @@ pub(super) fn plan(
     // The last record of a clean section always stays.
     let has_expired = first_tombstone.is_some_and(|first| first < expired_end.min(section.end - 1));
     let is_unfinished = section.end > start && section.progress.clean_end() < section.end;
-    let is_overdue = allowed.end > first_dirty && parts.ages[view.dir()].is_overdue(view, first_dirty)?;
+    let is_overdue = allowed.end > first_dirty && parts.ages(view.dir()).is_overdue(view, first_dirty)?;
     let CompactionStatus { purged_start, last_pass_ms, .. } = *view.compaction_status();
     let purges = rules.max_lag_ms < i64::MAX && (purged_start + 1..section.end).contains(&start);
     let must_purge = purges && last_pass_ms.is_none_or(|at_ms| now.now_ms - at_ms >= rules.max_lag_ms);
@@ -92,7 +92,7 @@ pub(super) fn plan(
         return Ok(None);
     }
     // The leader withdraws a permission only at its next check.
-    let protected = parts.ages[view.dir()].first_protected(view)?;
+    let protected = parts.ages(view.dir()).first_protected(view)?;
     let mut end = allowed.end.min(protected);
     if !is_urgent && end > first_dirty {
         end =
@@ -129,9 +129,10 @@ fn kept_for_followers(
 ) -> Result<i64, ReadError> {
     let age_ms = view.config().compaction.segment_ms;
     let newest = limits::first_within_newest(parts.wal(view), view.group, bytes)?.max(first_dirty);
-    Ok(parts.ages[view.dir()]
+    Ok(parts
+        .ages(view.dir())
         .stamped_within(view, newest, age_ms)?
-        .max(parts.ages[view.dir()].arrived_within(view, age_ms)?))
+        .max(parts.ages(view.dir()).arrived_within(view, age_ms)?))
 }
 
 /// Where the unread entries begin that could still be in Kafka's newest segment.
@@ -144,7 +145,7 @@ fn kept_for_consumers(
     let config = view.config();
     // With the whole lag, further records would be overdue at the next check.
     let lag_ms = config.compaction.max_lag_ms / if is_overdue { 2 } else { 1 };
-    let by_age = parts.ages[view.dir()].arrived_within(view, config.compaction.segment_ms.min(lag_ms))?;
+    let by_age = parts.ages(view.dir()).arrived_within(view, config.compaction.segment_ms.min(lag_ms))?;
     let by_size = limits::first_within_newest(parts.wal(view), view.group, config.segment_bytes as u64)?;
     let entry = limits::first_kept(parts.wal(view), view.group, unread.max(0))?;
     Ok(entry.map_or(0, |(_, offset)| offset.0 as i64).max(by_age).max(by_size))

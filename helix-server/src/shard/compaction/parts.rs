@@ -1,6 +1,6 @@
 //! What passes and snapshot transfers need from the rest of the node.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use helix_wal::{SpaceClass, Wal};
@@ -49,13 +49,19 @@ pub(crate) struct CompactionParts {
     pub(crate) shards: Shards,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) sizes: HeadSizes,
-    /// For each directory.
-    pub(crate) ages: Arc<[Ages]>,
+    /// By the numbers of the directories.
+    pub(crate) ages: Arc<[OnceLock<Ages>]>,
 }
 
 impl CompactionParts {
     pub(super) fn wal(&self, view: &PartitionView) -> &Wal {
         self.dirs.wal(view)
+    }
+
+    /// The first call for a directory reads a file, and must precede its first append.
+    pub(crate) fn ages(&self, number: usize) -> &Ages {
+        let dir = self.dirs.get(number);
+        self.ages[number].get_or_init(|| Ages::load(dir.env.clone(), dir.wal.clone(), Arc::clone(&dir.root)))
     }
 
     /// How many passes may run side by side. They share the memory for keys.

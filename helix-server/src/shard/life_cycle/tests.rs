@@ -18,7 +18,7 @@ const RELEASING: State = Resetting(AfterReset::Close);
 const RETURNING: State = Resetting(AfterReset::Open);
 
 const NOT_HOSTED: [State; 3] = [Absent, Released, Failed];
-const HOSTED: [State; 13] = [
+const HOSTED: [State; 17] = [
     AwaitsDirectory(Origin::Start),
     AwaitsDirectory(Origin::Move),
     AwaitsDirectory(Origin::Release),
@@ -27,7 +27,11 @@ const HOSTED: [State; 13] = [
     Marking,
     Open,
     Moving,
-    Offline,
+    Offline(None),
+    Offline(Some(AfterReset::Recover)),
+    Offline(Some(AfterReset::Refill)),
+    Offline(Some(AfterReset::Close)),
+    Offline(Some(AfterReset::Open)),
     RECOVERING,
     REFILLING,
     RELEASING,
@@ -40,7 +44,8 @@ const ASSIGNMENTS: [Event; 4] = [
     Event::Assigned(Location::Lost),
     Event::Assigned(Location::Nowhere),
 ];
-const OTHER_EVENTS: [Event; 18] = [
+const OTHER_EVENTS: [Event; 19] = [
+    Event::DirectoryReturned,
     Event::DirectoryRecorded,
     Event::DirectoryFailed,
     Event::RefillAllowed(2),
@@ -66,8 +71,8 @@ type Row = (State, Event, State, Effect);
 const ROWS: &[Row] = &[
     (Absent, Event::Assigned(ONLINE), Opening, Effect::Open(Origin::Start)),
     (Absent, Event::Assigned(Location::Nowhere), AwaitsDirectory(Origin::Start), Effect::ChooseDirectory),
-    (Absent, Event::Assigned(OFFLINE), Offline, Effect::Wait),
-    (Absent, Event::Assigned(Location::Lost), Offline, Effect::ChooseRefill),
+    (Absent, Event::Assigned(OFFLINE), Offline(None), Effect::Wait),
+    (Absent, Event::Assigned(Location::Lost), Offline(None), Effect::ChooseRefill),
     (AwaitsDirectory(Origin::Start), Event::DirectoryRecorded, Opening, Effect::Open(Origin::Start)),
     (Opening, Event::Loaded, Open, Effect::Serve),
     // A damaged entry.
@@ -81,8 +86,13 @@ const ROWS: &[Row] = &[
     (Open, Event::Diverged, RECOVERING, Effect::Wait),
     (RECOVERING, Event::MarkedRecovering, RECOVERING, Effect::DeleteLog),
     (RECOVERING, Event::LogDeleted, Opening, Effect::EndReset(AfterReset::Recover)),
+    // A directory returns.
+    (Offline(None), Event::DirectoryReturned, AwaitsDirectory(Origin::Start), Effect::StoreVote),
+    (Offline(Some(AfterReset::Recover)), Event::DirectoryReturned, RECOVERING, Effect::GiveUp),
+    (Offline(Some(AfterReset::Refill)), Event::DirectoryReturned, REFILLING, Effect::DeleteLog),
+    (Offline(Some(AfterReset::Close)), Event::DirectoryReturned, RELEASING, Effect::DeleteLog),
+    (Offline(Some(AfterReset::Open)), Event::DirectoryReturned, RETURNING, Effect::DeleteLog),
     // A refill.
-    (Offline, Event::RefillAllowed(2), REFILLING, Effect::Refill(2)),
     (REFILLING, Event::LogDeleted, REFILLING, Effect::RecordRefill),
     (REFILLING, Event::DirectoryRecorded, Opening, Effect::EndRefill),
     // A partition moves away, and back.
@@ -91,8 +101,8 @@ const ROWS: &[Row] = &[
     (RETURNING, Event::LogDeleted, Opening, Effect::EndReset(AfterReset::Open)),
     (Released, Event::Assigned(ONLINE), Opening, Effect::Open(Origin::Release)),
     (Released, Event::Assigned(Location::Nowhere), AwaitsDirectory(Origin::Release), Effect::ChooseDirectory),
-    (Released, Event::Assigned(OFFLINE), Offline, Effect::Wait),
-    (Released, Event::Assigned(Location::Lost), Offline, Effect::ChooseRefill),
+    (Released, Event::Assigned(OFFLINE), Offline(Some(AfterReset::Open)), Effect::Wait),
+    (Released, Event::Assigned(Location::Lost), Offline(Some(AfterReset::Open)), Effect::ChooseRefill),
     (AwaitsDirectory(Origin::Release), Event::DirectoryRecorded, Opening, Effect::Open(Origin::Release)),
     // A move between directories.
     (Open, Event::CopyCaughtUp, Moving, Effect::Wait),
@@ -116,13 +126,27 @@ fn events() -> impl Iterator<Item = Event> {
 fn table() -> Vec<Row> {
     let mut rows = ROWS.to_vec();
     for state in HOSTED {
-        rows.push((state, Event::DirectoryFailed, Offline, Effect::Wait));
+        let interrupted = match state {
+            Resetting(after) | Offline(Some(after)) => Some(after),
+            AwaitsDirectory(Origin::Release) => Some(AfterReset::Open),
+            _ => None,
+        };
+        rows.push((state, Event::DirectoryFailed, Offline(interrupted), Effect::Wait));
+        if let Offline(_) = state {
+            rows.push((state, Event::RefillAllowed(2), REFILLING, Effect::Refill(2)));
+        }
         rows.push((state, Event::Failed, Failed, Effect::Wait));
     }
     rows.extend(states().map(|state| (state, Event::Deleted, Absent, Effect::Wait)));
-    let closed = HOSTED.into_iter().filter(|state| matches!(state, AwaitsDirectory(_) | Moving | Offline));
+    let closed = HOSTED.into_iter().filter(|state| matches!(state, AwaitsDirectory(_) | Moving | Offline(_)));
     for assigned in ASSIGNMENTS {
         rows.push((RELEASING, assigned, RETURNING, Effect::Wait));
+        rows.push((
+            Offline(Some(AfterReset::Close)),
+            assigned,
+            Offline(Some(AfterReset::Open)),
+            Effect::Wait,
+        ));
         rows.extend(closed.clone().map(|state| (state, assigned, state, Effect::Wait)));
     }
     rows
