@@ -1,7 +1,9 @@
 //! Injects faults into a simulation, and ends them.
 
 mod dirs;
+mod last_copy;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use helix_server::levels::Level;
@@ -33,6 +35,8 @@ enum Later {
     EndHang(Place),
     RepairDirs(Place),
     CancelDrain(Place),
+    Cure(Place),
+    ReturnDir(Place),
 }
 
 /// The kinds of faults.
@@ -73,6 +77,12 @@ pub(crate) enum Fault {
     Drain,
     /// A node stays down for long enough to be healed.
     Death,
+    /// Another node falls sick for a while.
+    Sicken,
+    /// A node can't read its disk, and then another one stops.
+    UnreadableSurvivor,
+    /// A node stops, and then a recent record is corrupt on another one.
+    CorruptSurvivor,
 }
 
 /// All faults with their weights.
@@ -105,25 +115,32 @@ pub(crate) const FAULTS: &[(Fault, u32)] = &[
     (Fault::Join, 8),
     (Fault::Drain, 8),
     (Fault::Death, 3),
+    (Fault::Sicken, 4),
+    (Fault::UnreadableSurvivor, 0),
+    (Fault::CorruptSurvivor, 0),
 ];
 
 impl Fault {
     pub(crate) const fn needs_few_replicas(self) -> bool {
         matches!(self, Self::DiskReturns | Self::Operator)
     }
+
+    pub(crate) const fn needs_pairs(self) -> bool {
+        matches!(self, Self::UnreadableSurvivor | Self::CorruptSurvivor)
+    }
 }
 
 /// The faults of a schedule in which `focus` is the most frequent one.
 pub(crate) fn weights(focus: Fault, few_replicas: bool, shrinking: Shrinking) -> Vec<(Fault, u32)> {
     let weight = |&(fault, usual): &(Fault, u32)| match fault {
-        Fault::DiskLost if shrinking == Shrinking::Main => (fault, 0),
-        // Nothing can repair a single replica.
-        Fault::Damage if few_replicas => (fault, 0),
         // Healing begins only if few other nodes are down.
         Fault::Death if fault == focus => (fault, 400),
+        // These take up most of a schedule.
+        _ if fault.needs_pairs() && fault == focus => (fault, 400),
         _ if fault == focus => (fault, 40),
         Fault::Restart | Fault::Power if shrinking != Shrinking::None => (fault, 20),
         Fault::DiskLost if few_replicas => (fault, 25),
+        _ if fault.needs_pairs() && (few_replicas || shrinking != Shrinking::None) => (fault, 5),
         _ if fault.needs_few_replicas() && !few_replicas => (fault, 0),
         _ => (fault, usual),
     };
@@ -136,7 +153,8 @@ pub(crate) struct Faults {
     pause_ms: u64,
     synced: bool,
     harsh: bool,
-    mixes_releases: bool,
+    /// The newest level of the earlier release, if the schedule has one.
+    earlier_release: Option<Level>,
     /// The newest records may then have only one copy.
     shrinking: Shrinking,
     /// The possible faults with their weights.
@@ -146,9 +164,8 @@ pub(crate) struct Faults {
     later: Vec<(Instant, Later)>,
     /// The machine whose disk is not replaced in every group with more replicas yet.
     lost_disk: Option<Place>,
-    /// The machine with damaged segments. There is only one in a schedule, because the others must hold what
-    /// it has lost.
-    damaged: Option<Place>,
+    /// The machines with damaged segments.
+    damaged: BTreeSet<Place>,
 }
 
 impl Faults {
@@ -158,36 +175,45 @@ impl Faults {
             pause_ms: plan.pause_ms,
             synced: plan.synced,
             harsh: plan.harsh,
-            mixes_releases: plan.releases.is_some(),
+            earlier_release: plan.releases.as_ref().and_then(|it| it.1.iter().copied().min()),
             shrinking: plan.shrinking,
             kinds: plan.faults.clone(),
             forced_up_to: plan.few_replicas.map_or(0, |few| few.forced_up_to),
             later: Vec::new(),
             lost_disk: None,
-            damaged: None,
+            damaged: BTreeSet::new(),
         }
     }
 
     /// Waits until the next fault is due, and injects it.
     pub(crate) async fn next(&mut self, world: &mut World) {
-        let pause = Duration::from_millis(self.random.random_range(0..=2 * self.pause_ms));
-        let fault_due = Instant::now() + pause;
+        let pause_ms = self.random.random_range(0..=2 * self.pause_ms);
+        self.pass_ms(world, pause_ms).await;
+        if !world.plan.fleet.dirs.is_empty() && self.random.random_bool(0.4) {
+            self.disturb_dir(world).await;
+        } else {
+            self.inject(world).await;
+        }
+    }
+
+    /// Lets simulated time pass, in which earlier faults end.
+    async fn pass_ms(&mut self, world: &mut World, ms: u64) {
+        let end = Instant::now() + Duration::from_millis(ms);
         loop {
             self.reap(world).await;
             let next = self.later.iter().map(|(due, _)| *due).min();
-            let due = next.map_or(fault_due, |next| next.min(fault_due));
+            let due = next.map_or(end, |next| next.min(end));
             // Look for processes that have ended by themselves in between.
             tokio::time::sleep_until(due.min(Instant::now() + Duration::from_millis(50))).await;
             self.end_due_faults(world);
             world.note_healing();
-            if Instant::now() >= fault_due {
+            world
+                .machines
+                .iter()
+                .for_each(|it| world.witness.note_unreadable(it.place(), it.knows_it_is_unreadable()));
+            if Instant::now() >= end {
                 break;
             }
-        }
-        if !world.plan.fleet.dirs.is_empty() && self.random.random_bool(0.4) {
-            self.disturb_dir(world);
-        } else {
-            self.inject(world);
         }
     }
 
@@ -275,6 +301,8 @@ impl Faults {
                 }
                 Later::LosePower(place) => self.lose_power(world, place),
                 Later::Resume(place) => world.machines[place].resume(),
+                Later::Cure(place) => world.machines[place].set_sickness(None),
+                Later::ReturnDir(place) => world.return_dir(place),
                 Later::HealNetwork => world.network.heal(),
                 Later::SlowDisk(place) => world.machines[place].set_slow_disk(0),
                 Later::RepairDisk(place) => world.machines[place].repair_disks(),
@@ -288,7 +316,7 @@ impl Faults {
         }
     }
 
-    fn inject(&mut self, world: &mut World) {
+    async fn inject(&mut self, world: &mut World) {
         let total: u32 = self.kinds.iter().map(|(_, weight)| weight).sum();
         let mut drawn = self.random.random_range(0..total);
         let &(fault, _) = self
@@ -313,7 +341,7 @@ impl Faults {
             Fault::KillAll => self.kill(world, &(0..world.machines.len()).collect::<Vec<_>>()),
             Fault::Power if self.may_lose_power(world, place) => self.lose_power(world, place),
             Fault::PowerEverywhere
-                if self.synced || (self.harsh && self.lost_disk.is_none() && self.damaged.is_none()) =>
+                if self.synced || (self.harsh && self.lost_disk.is_none() && self.damaged.is_empty()) =>
             {
                 for place in 0..world.machines.len() {
                     self.lose_power(world, place);
@@ -347,31 +375,27 @@ impl Faults {
             Fault::DiskLost if self.may_lose_disk(world, place) => self.lose_disk(world, place),
             Fault::DiskReturns => self.return_disk(world, self.lost_disk.unwrap_or(place)),
             Fault::Operator => self.force(world),
-            Fault::Damage if self.may_damage(world, place) => {
-                if world.machines[place]
-                    .damage_log(&mut self.random, self.synced && self.shrinking == Shrinking::None)
-                {
-                    self.damaged = Some(place);
-                    // A damaged replica that was alone waits for the operator.
-                    self.forced_up_to = if self.shrinking == Shrinking::Main { 2 } else { self.forced_up_to };
-                }
-            }
+            Fault::Damage if self.may_damage(world, place) => self.damage(world, place),
+            Fault::Sicken => self.sicken(world, place),
+            Fault::UnreadableSurvivor => self.leave_unreadable_survivor(world, place).await,
+            Fault::CorruptSurvivor => self.leave_corrupt_survivor(world, place).await,
             Fault::Damage => _ = world.machines[place].damage_index(&mut self.random),
             Fault::Clock => world.machines[place].turn_clock(self.random.random_range(-600_000..600_000)),
-            Fault::Release if self.mixes_releases => self.change_release(world, place),
+            Fault::Release => self.change_release(world, place),
             Fault::Join => world.join(),
             Fault::Death => self.let_die(world, place),
             Fault::Drain => self.drain(world, place),
             // Not possible at the moment.
-            Fault::Power | Fault::PowerEverywhere | Fault::SyncFails | Fault::DiskLost | Fault::Release => {}
+            Fault::Power | Fault::PowerEverywhere | Fault::SyncFails | Fault::DiskLost => {}
         }
     }
 
     /// Upgrades a node, or takes it back to the earlier release as long as the level has not been raised.
     fn change_release(&mut self, world: &mut World, place: Place) {
+        let Some(earlier) = self.earlier_release else { return };
         let newest = match world.machines[place].is_old_release() {
             true => Level::NEWEST,
-            false if world.level() == Level::FIRST => Level::FIRST,
+            false if world.level() <= earlier => earlier,
             false => return,
         };
         world.machines[place].install(newest);
@@ -380,6 +404,7 @@ impl Faults {
 
     fn drain(&mut self, world: &mut World, place: Place) {
         world.machines[place].prepare_to_leave();
+        world.witness.note_drain(place);
         tokio::spawn(mover::drain(world.nodes.clone(), place, false));
         if self.random.random_bool(0.3) {
             world.machines[place].kill_process();
@@ -431,7 +456,7 @@ impl Faults {
         // If the lost or damaged machine lacks data, the others must not become suspect too: only an operator
         // could resolve that.
         let whole = self.lost_disk.is_none_or(|lost| lost == place)
-            && self.damaged.is_none_or(|damaged| damaged == place);
+            && self.damaged.iter().all(|damaged| *damaged == place);
         self.synced || (self.harsh && whole) || self.all_sound_but(world, place)
     }
 
@@ -440,7 +465,7 @@ impl Faults {
         let about_to = |later: &Later| matches!(later, Later::LosePower(other) if *other != place);
         let sound = |other: Place| other == place || !world.is_suspect(other);
         self.lost_disk.is_none_or(|lost| lost == place)
-            && self.damaged.is_none_or(|damaged| damaged == place)
+            && self.damaged.iter().all(|damaged| *damaged == place)
             && !self.later.iter().any(|(_, later)| about_to(later))
             && world.members().all(sound)
     }
@@ -454,21 +479,13 @@ impl Faults {
             && world.machines[place].state().is_some()
     }
 
-    /// Never damages data that other machines may be about to need. In schedules that may lose data anyway,
-    /// nothing is damaged.
-    fn may_damage(&mut self, world: &World, place: Place) -> bool {
-        (self.synced || !self.harsh)
-            && !world.witness.has_lone_replica()
-            && self.lost_disk.is_none()
-            && self.all_sound_but(world, place)
-    }
-
     fn lose_disk(&mut self, world: &mut World, place: Place) {
         // The cluster refuses disks that it has replaced at the first level.
         let may_return = world.level() >= Level::SECOND;
         world.lose_disk(place, may_return);
         self.lost_disk = Some(place);
-        self.damaged = None;
+        self.damaged.remove(&place);
+        self.call_operator();
         self.in_ms(2000, Later::Start(place));
     }
 
@@ -483,9 +500,11 @@ impl Faults {
         }
     }
 
-    /// Kills the process of the machine with damaged segments, once. Returns whether there is one.
+    /// Kills the processes of the machines with damaged segments, once. Returns whether there are any.
     pub(crate) fn kill_damaged(&mut self, world: &mut World) -> bool {
-        self.damaged.take().inspect(|place| world.machines[*place].kill_process()).is_some()
+        let damaged = std::mem::take(&mut self.damaged);
+        damaged.iter().for_each(|place| world.machines[*place].kill_process());
+        !damaged.is_empty()
     }
 
     /// Runs `recover --force` for every topic that may need it, on every node.

@@ -39,7 +39,7 @@ pub(crate) struct Fleet {
 impl Fleet {
     pub(crate) fn new(seed: u64, has_deaths: bool, mixes_releases: bool) -> Self {
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(32) ^ 1);
-        let has_dirs = !mixes_releases && (DIR_SEEDS.contains(&seed) || (seed >= 100 && seed % 23 < 5));
+        let has_dirs = DIR_SEEDS.contains(&seed) || (seed >= 100 && seed % 23 < 5);
         Self {
             racks: ["", "", "abcab", "aaabc", "abcac"][random.random_range(0..5)],
             heal_after_ms: (has_deaths || (has_dirs && seed % 5 < 3) || random.random_bool(0.4))

@@ -22,6 +22,7 @@ use helix_server::node::{self, NodeError};
 use helix_server::ops::force_election::{RecoverRequest, Selection};
 use helix_server::ops::http::{HttpState, RecoveryHandler};
 use helix_server::ops::metrics::Metrics;
+use helix_server::ops::readiness::ReadinessCheck;
 use helix_server::security::listener::Security;
 use helix_server::watch;
 use helix_wal::disk::{Crash, Disk, FaultyDisk};
@@ -69,6 +70,8 @@ struct Hardware {
     broker: Endpoint,
     /// What `helix-server recover` reaches while the process runs.
     recovery: Mutex<Option<Arc<RecoveryHandler>>>,
+    /// What `/health/ready` shows while the process runs.
+    readiness: Mutex<Option<Weak<ReadinessCheck>>>,
     /// What `/metrics` shows while the process runs.
     metrics: Mutex<Weak<Metrics>>,
     delays: Arc<Delays>,
@@ -183,6 +186,7 @@ impl Listeners for SimListeners {
         mut stop: watch::Receiver<bool>,
     ) -> BoxFuture<'static, ()> {
         *self.hardware.recovery.lock() = Some(Arc::clone(&state.recovery));
+        *self.hardware.readiness.lock() = Some(Arc::downgrade(&state.readiness));
         *self.hardware.metrics.lock() = Arc::downgrade(&state.metrics);
         Box::pin(async move {
             let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
@@ -240,6 +244,8 @@ pub(crate) struct Machine {
     running: Option<Running>,
     /// The disk that the machine had before, if that may come back.
     away: Option<Volume>,
+    /// The secondary directory that the operator has given up last, with its id.
+    given_up: Option<(u64, dirs::Dir)>,
     delays: Arc<Delays>,
     sizes: Sizes,
     starts: u64,
@@ -283,6 +289,7 @@ impl Machine {
             mounts: AtomicU64::new(1),
             volume,
             recovery: Mutex::default(),
+            readiness: Mutex::default(),
             metrics: Mutex::default(),
             broker: Endpoint::new(None),
             random: Mutex::new(random),
@@ -293,6 +300,7 @@ impl Machine {
             witness,
             running: None,
             away: None,
+            given_up: None,
             delays,
             sizes,
             starts: 0,
@@ -400,7 +408,10 @@ impl Machine {
 
     /// Whether the next start may distrust the log because syncs have failed.
     pub(crate) fn distrusts_disk(&self) -> bool {
-        self.has_bad_dir || self.syncs_failed || self.state().is_some_and(|state| state.disk_failed)
+        self.has_bad_dir
+            || self.syncs_failed
+            || self.sickness() == Some(Sickness::UnreadableDisk)
+            || self.state().is_some_and(|state| state.disk_failed)
     }
 
     /// Stops the disks during one of the next operations on the log, or on the other files, until the process
@@ -466,13 +477,14 @@ impl Machine {
     }
 
     /// Flips a bit wherever the log has these bytes.
-    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn damage_bytes(&self, wanted: &[u8]) {
-        let wal = self.hardware.wal();
-        for name in wal.list().expect("the disk works") {
-            let bytes = wal.contents(&name).unwrap_or_default();
-            for (at, _) in (0..).zip(bytes.windows(wanted.len())).filter(|(_, found)| *found == wanted) {
-                wal.flip_bit(&name, at, 0);
+        for number in 0..self.dir_count() {
+            let (_, wal, _) = self.hardware.at(crate::fleet::dir_path(number).as_ref());
+            for name in wal.list().expect("the disk works") {
+                let bytes = wal.contents(&name).unwrap_or_default();
+                for (at, _) in (0..).zip(bytes.windows(wanted.len())).filter(|(_, found)| *found == wanted) {
+                    wal.flip_bit(&name, at, 0);
+                }
             }
         }
         self.witness.disk_damaged(self.place());
@@ -494,7 +506,6 @@ impl Machine {
     }
 
     /// Sets `--replace-disk` from its next start on.
-    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) const fn set_replace_disk(&mut self, when: DiskReplacement) {
         self.config.replace_disk = when;
     }
@@ -512,6 +523,25 @@ impl Machine {
     /// Whether its disks only work again after a restart.
     pub(crate) fn is_stuck(&self) -> bool {
         self.disks().iter().any(FaultyDisk::is_stopped)
+    }
+
+    pub(crate) fn sickness(&self) -> Option<Sickness> {
+        *self.delays.sickness.lock()
+    }
+
+    /// Whether it serves clients, and a restart would succeed.
+    pub(crate) fn is_well(&self) -> bool {
+        self.endpoint().get().is_some() && !self.bad_disk && !self.distrusts_disk()
+    }
+
+    /// Whether the node runs, and reports `disk_unreadable`.
+    pub(crate) fn knows_it_is_unreadable(&self) -> bool {
+        let is_awake = self.running.as_ref().is_some_and(|it| !it.process.is_paused());
+        let readiness = self.hardware.readiness.lock().as_ref().and_then(Weak::upgrade);
+        is_awake
+            && self.sickness() == Some(Sickness::UnreadableDisk)
+            && readiness
+                .is_some_and(|check| check().warnings.iter().any(|it| it.contains("can't read its disk")))
     }
 
     /// It outlasts restarts.
@@ -687,6 +717,7 @@ impl Machine {
 
     /// Returns the disk that was mounted.
     fn mount(&mut self, volume: Volume) -> Volume {
+        self.given_up = None;
         self.repair_dirs();
         self.kill_process();
         self.repair_disks();

@@ -41,20 +41,18 @@ pub(crate) enum Shrinking {
     None,
     /// Those of [`FewReplicas`], whose last disk may be lost.
     Small,
-    /// The main, the compacted and the transactional ones. No disk is lost.
+    /// The main, the compacted and the transactional ones.
     Main,
 }
 
 impl Shrinking {
-    fn new(seed: u64, focus: Fault) -> Self {
-        let kind = if PAIR_SEEDS.contains(&seed) {
+    fn new(seed: u64) -> Self {
+        if PAIR_SEEDS.contains(&seed) {
             [Self::Main, Self::Main, Self::Small][(seed % 3) as usize]
         } else {
             // One for each round of the faults. Scripted tests build on the plans of the first.
             [Self::None, Self::Main, Self::Small][(seed / FAULTS.len() as u64 % 3) as usize]
-        };
-        let loses_disks = focus.needs_few_replicas() || focus == Fault::DiskLost;
-        if kind == Self::Main && loses_disks { Self::Small } else { kind }
+        }
     }
 }
 
@@ -184,13 +182,18 @@ impl Plan {
         let synced = random.random_bool(0.5);
         let harsh = focus == Fault::PowerEverywhere || random.random_bool(if synced { 0.5 } else { 0.3 });
         let nodes = if random.random_bool(0.25) { 5 } else { 3 };
-        let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
+        let has_few = focus.needs_few_replicas() || focus.needs_pairs() || random.random_bool(0.25);
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
-        let is_of_pairs = PAIR_SEEDS.contains(&seed);
-        let (is_long, releases) =
-            (has_few || is_of_pairs, releases.filter(|_| !is_of_pairs && !DIR_SEEDS.contains(&seed)));
-        let shrinking =
-            if is_long && releases.is_none() { Shrinking::new(seed, focus) } else { Shrinking::None };
+        let is_long = has_few || PAIR_SEEDS.contains(&seed);
+        let shrinking = match is_long {
+            _ if focus.needs_pairs() => Shrinking::Main,
+            true => Shrinking::new(seed),
+            false => Shrinking::None,
+        };
+        // A schedule's earlier release has the features that it uses.
+        let releases = releases.map(|it| if shrinking == Shrinking::None { it } else { with_pairs(it) });
+        let has_transactions =
+            releases.iter().flat_map(|it| &it.1).all(|level| *level >= Level::TRANSACTIONS);
         let has_few = is_long && shrinking != Shrinking::Main;
         let changes_nodes = matches!(focus, Fault::Join | Fault::Drain | Fault::Death);
         // The first level stores none, and nobody may join without TLS between the nodes.
@@ -199,7 +202,7 @@ impl Plan {
         Self {
             spares: if has_spares { random.random_range(1..=2) } else { 0 },
             moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
-            transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
+            transactors: if has_transactions { transactors(seed) } else { Vec::new() },
             first_mixed_group: usize::from(seed % 7 < 2),
             sickness: (seed % 9 == 4)
                 .then(|| ((seed / 72 % 3) as Place, Sickness::ALL[(seed / 9 % 8) as usize])),
@@ -274,6 +277,10 @@ fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let earlier = if raise_after_ms % 3 == 0 { Level::MOVES } else { Level::FIRST };
     let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::NEWEST });
     (raise_after_ms, newest.collect())
+}
+
+fn with_pairs((raise_after_ms, newest): (u64, Vec<Level>)) -> (u64, Vec<Level>) {
+    (raise_after_ms, newest.into_iter().map(|level| level.max(Level::ISR_SHRINKING)).collect())
 }
 
 fn habits(random: &mut SmallRng) -> Habits {

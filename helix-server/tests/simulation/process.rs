@@ -97,6 +97,10 @@ impl Process {
         self.paused.lock().get_or_insert_default();
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused.lock().is_some()
+    }
+
     pub(crate) fn resume(&self) {
         let waiting = self.paused.lock().take();
         waiting.into_iter().flatten().for_each(Waker::wake);

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::clients::call::Nodes;
 use crate::clients::ledger::{Ledger, Partition, TEMPORARY};
-use crate::clients::{access, admin, keyed, outputs, producer};
+use crate::clients::{access, admin, damaged, keyed, outputs, producer};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
@@ -124,8 +124,27 @@ impl World {
         let id = self.machines[place].harm_dir(number, fault);
         if fault == DirFault::Lost {
             self.plan.fleet.lost_dirs.push(id);
+            self.witness.keep_former_logs(place);
             self.machines[place].take_properties(config(place, &self.plan));
         }
+    }
+
+    /// Restarts a node with the directory that it has given up last, at a further path.
+    pub(crate) fn return_dir(&mut self, place: Place) {
+        let Some(id) = self.machines[place].return_dir() else { return };
+        tracing::info!(node = place + 1, id, "a directory that was given up is back");
+        self.plan.fleet.lost_dirs.retain(|lost| *lost != id);
+        self.add_dir(place);
+        self.machines[place].start();
+    }
+
+    /// The next process gets a blank primary beside its other directories.
+    pub(crate) fn lose_primary(&mut self, place: Place) {
+        tracing::info!(node = place + 1, "the primary directory is lost");
+        self.witness.keep_former_logs(place);
+        let secondaries = self.machines[place].take_secondaries();
+        self.lose_disk(place, false);
+        self.machines[place].adopt(secondaries);
     }
 
     /// For its next process.
@@ -470,6 +489,11 @@ async fn settle(
         if Instant::now() >= force_at {
             if Instant::now() + RECOVERY_TIMEOUT / 2 >= deadline {
                 give_up_history(world).await;
+            }
+            if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline {
+                for topic in faults.topics_beyond_repair(world) {
+                    tokio::spawn(damaged::drop_all(world.nodes.clone(), topic));
+                }
             }
             faults.force(world);
             force_at += FORCE_INTERVAL;

@@ -9,6 +9,7 @@ pub(crate) mod admin;
 pub(crate) mod call;
 #[path = "../../support/copies.rs"]
 mod copies;
+pub(crate) mod damaged;
 pub(crate) mod dir_mover;
 mod fetch_session;
 pub(crate) mod keyed;

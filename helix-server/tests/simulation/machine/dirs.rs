@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use helix_server::config::ServerConfig;
+use helix_server::config::{DiskReplacement, ServerConfig};
 use helix_wal::disk::{Crash, NoteFile};
 
 use super::{Machine, Volume};
@@ -26,7 +26,7 @@ pub(crate) enum DirFault {
 }
 
 #[derive(Clone)]
-pub(super) struct Dir {
+pub(crate) struct Dir {
     pub(super) mounted: Volume,
     pub(super) mounts: u64,
     /// While something else is mounted in its place.
@@ -78,6 +78,9 @@ impl Machine {
             self.with_dir(number, |dir| NoteFile::read(&dir.mounted.root, "directory")).map_or(0, |it| it[0]);
         self.has_bad_dir = true;
         self.witness.dir_failed(self.place());
+        if fault == DirFault::Lost {
+            self.given_up = Some((id, self.with_dir(number, |dir| dir.clone())));
+        }
         self.with_dir(number, |dir| match fault {
             DirFault::Unplugged | DirFault::Remounted => {
                 dir.is_unplugged = true;
@@ -114,6 +117,28 @@ impl Machine {
 
     pub(crate) fn end_hang(&self) {
         *self.delays.hung_dir.lock() = None;
+    }
+
+    /// Kills the process, and mounts the directory that it has given up last after the others. Returns its id.
+    pub(crate) fn return_dir(&mut self) -> Option<u64> {
+        let (id, mut dir) = self.given_up.take().filter(|_| self.endpoint().get().is_some())?;
+        self.witness.dir_failed(self.place());
+        self.kill_process();
+        dir.crash(Crash::Machine);
+        self.hardware.volume.lock().dirs.push(dir);
+        Some(id)
+    }
+
+    /// Kills the process.
+    pub(crate) fn take_secondaries(&mut self) -> Vec<Dir> {
+        self.kill_process();
+        self.repair_disks();
+        std::mem::take(&mut self.hardware.volume.lock().dirs)
+    }
+
+    pub(crate) fn adopt(&mut self, secondaries: Vec<Dir>) {
+        self.hardware.volume.lock().dirs = secondaries;
+        self.set_replace_disk(DiskReplacement::Now);
     }
 
     /// Leaves only this many bytes.

@@ -152,6 +152,8 @@ async fn lose_lone_records(mut world: World, lone: Place, other: Place, lost_seg
         names.sort();
         names.iter().rev().take(count).for_each(|name| wal.remove(name).expect("it exists"));
         world.witness.disk_damaged(lone);
+        assert!(!starts(&mut world, lone).await && world.machines[lone].reap().await.is_some());
+        world.machines[lone].disks()[1].create("accept-loss", 0).expect("the disk works");
     } else {
         world.machines[lone].lose_disk(false);
     }

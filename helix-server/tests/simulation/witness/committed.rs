@@ -91,10 +91,14 @@ impl Committed {
             *counted = first.prev().min(*counted);
         }
         if let Some(offset) = lost.iter().filter_map(|(_, logged)| logged.digest.base_offset()).min() {
-            let known = self.losses.entry(group).or_insert(offset);
-            *known = offset.min(*known);
+            self.note_loss(group, offset);
         }
         lost
+    }
+
+    pub(super) fn note_loss(&mut self, group: GroupId, offset: u64) {
+        let known = self.losses.entry(group).or_insert(offset);
+        *known = offset.min(*known);
     }
 
     /// The first offset of a group that unclean recoveries have taken.

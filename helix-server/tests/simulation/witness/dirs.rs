@@ -3,7 +3,7 @@
 use helix_raft::{GroupId, Index, Term};
 use helix_server::controller::commands::METADATA_GROUP;
 
-use super::{Inner, Path, Place, Witness};
+use super::{Inner, Path, Place, Replica, Witness};
 
 impl Witness {
     pub(crate) fn dir_failed(&self, place: Place) {
@@ -13,6 +13,14 @@ impl Witness {
         let own =
             inner.replicas.iter_mut().filter(|((at, group), _)| *at == place && *group != METADATA_GROUP);
         own.for_each(|(_, replica)| replica.may_lack_cache = true);
+    }
+
+    /// A directory of the node may bring these logs back later.
+    pub(crate) fn keep_former_logs(&self, place: Place) {
+        let inner = &mut *self.inner.lock();
+        inner.former.extend(
+            inner.replicas.iter().filter(|((at, _), _)| *at == place).map(|(key, it)| (*key, it.clone())),
+        );
     }
 }
 
@@ -27,9 +35,34 @@ impl Inner {
     ) {
         let has_moved = self.replicas.get(&(place, group)).is_some_and(|it| it.opened);
         self.allow_for_dirs(place, group, last.0, recovering);
+        if recovering && last.0 > Index::ZERO {
+            self.adopt_former_log(place, group, last);
+        }
         self.on_opened(place, group, last, applied, recovering);
         if has_moved {
             self.on_moved(place, group);
+        }
+    }
+
+    /// An adopted log may be any earlier copy, but only as a recovering one.
+    fn adopt_former_log(&mut self, place: Place, group: GroupId, last: (Index, Term)) {
+        if self.replicas.get(&(place, group)).is_some_and(|it| it.log.has_had(last) && !it.log.is_doubtful())
+        {
+            return;
+        }
+        if let Some((key, former)) =
+            self.former.iter().rfind(|(key, it)| *key == (place, group) && it.log.has_had(last))
+        {
+            self.replicas.insert(
+                *key,
+                Replica {
+                    damaged: true,
+                    has_returned: true,
+                    has_left: false,
+                    may_lack_cache: false,
+                    ..former.clone()
+                },
+            );
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use helix_raft::{Durability, Entry, GroupId, Incarnation, Index, ReplicaId, Term};
+use helix_raft::{Body, Durability, Entry, GroupId, Incarnation, Index, ReplicaId, Term};
 use helix_server::entry::Command;
 
 use super::shadow::{Digest, Logged, Shadow};
@@ -12,6 +12,8 @@ use crate::network::Place;
 struct Known {
     digest: Digest,
     prev_term: Term,
+    /// What an operator has put in its place.
+    substitute: Option<Digest>,
     /// The nodes that have stored it, one bit each: in the page cache, and synced.
     cached: u32,
     synced: u32,
@@ -50,11 +52,23 @@ impl Holdings {
 
     /// Records an appended entry. Returns false if a different one with its index and term exists.
     pub(super) fn record(&mut self, group: GroupId, entry: &Entry<Command>) -> (Logged, bool) {
-        let digest = Digest::of(&entry.body);
-        let fresh = || Known { digest, prev_term: entry.prev_term, cached: 0, synced: 0 };
+        let digest = self.digest_of(group, entry.index, entry.term, &entry.body);
+        let fresh = || Known { digest, prev_term: entry.prev_term, substitute: None, cached: 0, synced: 0 };
         let known = self.entries.entry((group, entry.index, entry.term)).or_insert_with(fresh);
         let is_the_same = known.digest == digest && known.prev_term == entry.prev_term;
         (Logged { term: entry.term, digest }, is_the_same)
+    }
+
+    pub(super) fn allow_substitute(&mut self, group: GroupId, entry: &Entry<Command>) {
+        if let Some(known) = self.entries.get_mut(&(group, entry.index, entry.term)) {
+            known.substitute = Some(Digest::of(&entry.body));
+        }
+    }
+
+    /// A substitute counts as the entry that it replaces.
+    pub(super) fn digest_of(&self, group: GroupId, index: Index, term: Term, body: &Body<Command>) -> Digest {
+        let (digest, known) = (Digest::of(body), self.entries.get(&(group, index, term)));
+        known.filter(|known| known.substitute == Some(digest)).map_or(digest, |known| known.digest)
     }
 
     /// Whether any node has appended the entry.

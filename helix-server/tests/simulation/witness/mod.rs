@@ -7,6 +7,7 @@
 //! * a vote that is given twice or forgotten, or a follower of a replica that has not won its term;
 //! * a log that counts as sound but may lack entries, or the other way round;
 //! * a replica that gives up its log while its group needs it, or keeps it after it has moved away;
+//! * an unreadable replica that goes alone, or an entry that is given up while another replica has it;
 //! * records on a disk that has come back after its group went on without it.
 
 pub(crate) mod asked;
@@ -14,6 +15,7 @@ mod brief;
 mod committed;
 mod dirs;
 mod holdings;
+mod last_copy;
 mod pairs;
 mod recovering;
 mod released;
@@ -80,6 +82,10 @@ impl Observer for WitnessOf {
             inner.observe(self.place, group, event);
         }
     }
+
+    fn observe_substitute(&self, group: GroupId, entry: &Entry<Command>) {
+        self.witness.inner.lock().on_substitute(self.place, group, entry);
+    }
 }
 
 /// What a schedule guarantees.
@@ -142,10 +148,14 @@ struct Inner {
     old_releases: BTreeSet<Place>,
     failed: BTreeSet<Place>,
     with_failed_dirs: BTreeSet<Place>,
+    /// The replicas of nodes as they were when a directory was lost.
+    former: Vec<((Place, GroupId), Replica)>,
+    last_copies: last_copy::LastCopies,
     seen: Seen,
 }
 
 /// The state of one replica, according to its events.
+#[derive(Clone)]
 struct Replica {
     log: Shadow,
     applied: Index,
@@ -200,6 +210,8 @@ impl Witness {
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
             with_failed_dirs: BTreeSet::new(),
+            former: Vec::new(),
+            last_copies: Default::default(),
             seen: Seen::default(),
         };
         Arc::new(Self { asked: asked::Asked::default(), inner: Mutex::new(inner) })
@@ -411,6 +423,7 @@ impl Inner {
             Event::Opened { last, applied, recovering, promised, me, incarnation, .. } => {
                 self.holdings.runs(place, me, incarnation);
                 self.check(self.judge_mark(place, group, last, recovering));
+                self.judge_cut(place, group, last.0);
                 self.open_in_dir(place, group, last, applied, recovering);
                 if self.keeps_deleted_votes || !self.deleted.contains(&group) {
                     self.check(self.votes.find(place, group, promised));
@@ -647,7 +660,7 @@ impl Inner {
         if let Body::Membership(members) = &entry.body {
             let logged = Logged { term: entry.term, digest: Digest::of(&entry.body) };
             self.configurations.entry(group).or_default().push((entry.index, logged, members.clone()));
-            self.judge_shrinking(group, members);
+            self.judge_shrinking(place, group, members);
             if members.is_joint() && [&members.voters, &members.outgoing].iter().any(|half| half.len() == 2) {
                 self.changed_pairs.insert(group);
             }
@@ -696,7 +709,7 @@ impl Inner {
         if self.is_left_behind(group, &self.replicas[&(place, group)]) {
             return;
         }
-        let logged = Logged { term, digest: Digest::of(body) };
+        let logged = Logged { term, digest: self.holdings.digest_of(group, index, term, body) };
         match self.committed.apply(group, index, logged) {
             Ok(true) => self.on_first_commit(place, group, index, term, body),
             Ok(false) => {}
@@ -717,6 +730,7 @@ impl Inner {
         body: &Body<Command>,
     ) {
         self.seen.reach(Path::Commit);
+        self.note_header(group, index, body);
         if let (Some(payloads), Body::Data(command)) = (self.payloads.get_mut(&group), body) {
             payloads.extend((command.tag == EntryTag::Data).then(|| command.payload.to_bytes()));
         }
@@ -851,7 +865,14 @@ impl Inner {
             (self.voters(group) <= 2 || self.promises.may_shrink) && self.changed_pairs.contains(&group);
         // The same holds if directories of several nodes have failed, but everything was synced.
         let is_distrusted = self.promises.synced && !self.with_failed_dirs.is_empty();
-        if !self.promises.may_lose && !is_alone && !was_alone && !is_exchanging && !is_distrusted {
+        let is_damaged = self.is_majority_damaged(group);
+        if !self.promises.may_lose
+            && !is_alone
+            && !was_alone
+            && !is_exchanging
+            && !is_distrusted
+            && !is_damaged
+        {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);
         }
@@ -865,7 +886,7 @@ impl Inner {
                 |replica: &Replica| replica.log.holds(index, logged) && !self.is_left_behind(group, replica);
             let why_not = match others.find(|(_, replica)| holds(replica)) {
                 Some(((holder, _), _)) => format!("node {} holds", holder + 1),
-                None if is_damaged_pair => continue,
+                None if is_damaged_pair || is_damaged => continue,
                 None if self.promises.synced && !forced => "was synced".to_owned(),
                 None if self.promises.may_shrink
                     && !(self.promises.may_lose || forced || is_alone || was_alone) =>

@@ -2,14 +2,7 @@
 
 use helix_raft::{Body, Entry, GroupId, HardState, Membership};
 
-use super::{Command, Inner, Path, Place, Witness};
-
-impl Witness {
-    pub(crate) fn has_lone_replica(&self) -> bool {
-        let inner = self.inner.lock();
-        inner.changed_pairs.iter().any(|group| inner.is_shrunk(*group))
-    }
-}
+use super::{Command, Inner, Path, Place};
 
 impl Inner {
     pub(super) fn is_shrunk(&self, group: GroupId) -> bool {
@@ -25,6 +18,7 @@ impl Inner {
             is_early.then_some("gets a shrunk configuration that no disk has synced")
         } else {
             self.seen.reach(Path::ShrunkByVote);
+            self.note_going_alone(place, group);
             let is_stored =
                 self.votes.has_stored(place, group, HardState { term: entry.term, vote: Some(winner) });
             (!is_stored).then_some("leads alone before its own vote is stored")
@@ -35,13 +29,16 @@ impl Inner {
     }
 
     /// A leader appends this configuration.
-    pub(super) fn judge_shrinking(&mut self, group: GroupId, members: &Membership) {
+    pub(super) fn judge_shrinking(&mut self, place: Place, group: GroupId, members: &Membership) {
         if members.lone_voter().is_none() {
             return;
         }
         self.changed_pairs.insert(group);
         if members.is_joint() {
             self.seen.reach(Path::ShrunkForStop);
+        }
+        if members.all_voters().len() > 1 {
+            self.note_going_alone(place, group);
         }
         if !self.promises.may_shrink {
             self.report_violation(format!("group {group}: it has promised two copies, and shrinks"));

@@ -58,7 +58,7 @@ pub(crate) struct Logged {
 type Entries = BTreeMap<Index, Logged>;
 
 /// A write that was passed to the WAL.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Write {
     /// Entries that replace everything from the first of them on.
     Entries(Vec<(Index, Logged)>),
@@ -109,7 +109,7 @@ impl Log {
 }
 
 /// The log of one replica: its synced part, and the writes since.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Shadow {
     synced: Log,
     /// The writes since then, oldest first.
@@ -157,6 +157,13 @@ impl Shadow {
 
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
+    }
+
+    /// Whether the log has ended with this entry at some time.
+    pub(crate) fn has_had(&self, (index, term): (Index, Term)) -> bool {
+        [&self.newest, &self.synced, &self.left_out].into_iter().any(|log| {
+            log.start == (index, term) || log.entries.get(&index).is_some_and(|it| it.term == term)
+        })
     }
 
     pub(crate) fn holds(&self, index: Index, logged: Logged) -> bool {
