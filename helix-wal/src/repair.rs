@@ -5,13 +5,14 @@
 //! damaged record is live, so other changes to the log do not affect it.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::copies::{CopyWriter, found_no_space};
 use crate::damage;
 use crate::entry_index::{GroupLog, Hole, Location};
 use crate::error::{AppendError, ReadError, ReclaimError, RepairError};
-use crate::format::frame::FrameHeader;
+use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::meta::EntryMeta;
 use crate::paging::lookup::first_range;
 use crate::paging::page::Wanted;
@@ -21,6 +22,7 @@ use crate::range::Range;
 use crate::reader;
 use crate::record::{Bounds, Record, RecordKind, StoredRecord};
 use crate::recovered::DamagedRange;
+use crate::segment_reader::read_bytes;
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
 
@@ -105,7 +107,7 @@ fn meta_at(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Option
     })
 }
 
-/// What is known of damaged entries, as records without payloads. Of consecutive entries whose offsets are
+/// What is known of damaged entries, with their damaged payloads. Of consecutive entries whose offsets are
 /// unknown, the last one gets all offsets.
 pub(crate) fn outline(
     shared: &WalShared,
@@ -136,11 +138,20 @@ pub(crate) fn outline(
             base_offset,
             offset_count: offset_count.ok_or(RepairError::Mismatch("their offsets fit into no entry"))?,
             max_timestamp_ms: meta.map_or(-1, |meta| meta.max_timestamp_ms),
-            payload: Payload::empty(),
+            payload: remains(shared, group, index)?,
         });
         (prev_term, base_offset) = (term, end);
     }
     Ok(records)
+}
+
+/// The bytes at the place of an entry's payload, unchecked. Empty if that place is unknown.
+fn remains(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Payload, RepairError> {
+    let Found::Entry(range, Some(meta)) = look(shared, group, index)? else { return Ok(Payload::empty()) };
+    let segment = shared.index.read().segments.get(&range.segment).map(|entry| Arc::clone(&entry.segment));
+    let Some(segment) = segment else { return Ok(Payload::empty()) };
+    let bytes = read_bytes(&segment, meta.position + FRAME_HEADER_BYTES as u64, meta.payload_len.into())?;
+    Ok(Payload::from_chunks(bytes.into_iter().collect()))
 }
 
 /// The first entry of the range, or an earlier one whose index entry is lost too. Also returns the term and the

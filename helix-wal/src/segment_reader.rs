@@ -283,7 +283,7 @@ fn copy_frame(
 }
 
 /// Reads `len` bytes; `None` if the file ends before.
-fn read_bytes(segment: &Segment, position: u64, len: u64) -> Result<Option<Bytes>, ReadError> {
+pub(crate) fn read_bytes(segment: &Segment, position: u64, len: u64) -> Result<Option<Bytes>, ReadError> {
     // Check the file size before allocating memory for a very large frame.
     if len > MAX_CALL_BYTES && segment.file.len_bytes()?.saturating_sub(position) < len {
         return Ok(None);

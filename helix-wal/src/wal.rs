@@ -531,8 +531,8 @@ impl Wal {
         repair::repair(self.shared(), entries, Content::Original, &|| self.sync_now())
     }
 
-    /// The terms, offsets and timestamps of damaged entries, as records without payloads. An unknown timestamp is
-    /// -1. Blocks on the disk.
+    /// The terms, offsets and timestamps of damaged entries, and whatever is left of their payloads. An unknown
+    /// timestamp is -1. Blocks on the disk.
     pub fn outline_damage(&self, range: DamagedRange) -> Result<Vec<Record>, RepairError> {
         let log = self.bounds(range.group).ok_or(ReadError::UnknownGroup(range.group))?;
         repair::outline(self.shared(), log, range)

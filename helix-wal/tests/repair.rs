@@ -488,3 +488,27 @@ fn verify_counts_damage_only_while_it_has_no_whole_repair() {
         assert!(problems().len() >= 2, "the entry and its repair");
     }
 }
+
+#[test]
+fn substitutes_take_the_offsets_of_damaged_entries_durably() {
+    let damages: [fn(&FaultyDisk, u64, u64); 2] = [damage_payload, damage_header];
+    for (damage, first) in damages.into_iter().flat_map(|it| [1, 20, ENTRIES - 2].map(|first| (it, first))) {
+        let disk = log(false);
+        (first..first + 2).for_each(|index| damage(&disk, 1, index));
+        let (wal, _) = open(&disk, false);
+        let range = wal.find_damage(GroupId(1), LogIndex(first)).unwrap()[0];
+        let mut outlines = wal.outline_damage(range).unwrap();
+        outlines.iter_mut().for_each(|it| it.payload = Payload::empty());
+        assert_eq!(wal.replace_damaged(&outlines).unwrap(), 2);
+        drop(wal);
+        disk.crash(Crash::Machine);
+
+        let (wal, recovered) = open(&disk, false);
+        assert_eq!(wal.read_group(GroupId(1)).unwrap().bounds, recovered.groups[&GroupId(1)].bounds);
+        let read = wal.read(GroupId(1), LogIndex(1), ALL).unwrap();
+        assert_eq!(read.len() as u64, ENTRIES);
+        assert!(read.windows(2).all(|it| it[0].record.next_offset() == it[1].record.base_offset));
+        let changed = read.iter().filter(|it| it.record != entry(1, it.record.index.0));
+        assert_eq!(Vec::from_iter(changed.map(|it| it.record.index.0)), [first, first + 1]);
+    }
+}

@@ -73,15 +73,17 @@ async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> R
     let image = broker.image();
     let partition =
         image.topic_named(topic).and_then(|it| it.partitions.get(index as usize)).ok_or("it was deleted")?;
+    // A drain is how an operator gives up a dead node.
+    let is_asked =
+        |node: &_| *node != broker.node() && (!image.is_draining(*node) || broker.is_running(*node));
+    let others = Vec::from_iter(image.holders(partition).map(|place| place.node).filter(is_asked));
     if view.compactable().is_none() {
-        // A drain is how an operator gives up a dead node.
-        let is_asked =
-            |node: &_| *node != broker.node() && (!image.is_draining(*node) || broker.is_running(*node));
         let lost = LostEntries {
             repairs: broker.repairs(),
             group: view.group,
             numbering: image.epoch_numbering(view.group),
-            others: image.holders(partition).map(|place| place.node).filter(is_asked).collect(),
+            view: Some(std::sync::Arc::clone(&view)),
+            others,
             is_dry_run: request.is_dry_run,
         };
         let _turn = broker.budgets().costly_search.acquire(1).await;
@@ -91,9 +93,7 @@ async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> R
     let ask = async |node| {
         (node, !broker.parts.leader_requests.standings(node, vec![view.group], until).await.is_empty())
     };
-    let others =
-        join_all(partition.replicas.iter().map(|it| it.node).filter(|node| *node != broker.node()).map(ask))
-            .await;
+    let others = join_all(others.into_iter().map(ask)).await;
     let _turn = broker.budgets().costly_search.acquire(1).await;
     broker
         .repairs()

@@ -1,12 +1,11 @@
 //! What `helix-server recover` does for a partition whose replica is out of service because of corruption.
 
-use std::ops::Range;
-
 use helix_raft::GroupId;
 
 use super::takeover::Hosted;
 use crate::broker::Broker;
 use crate::entry::ToWal;
+use crate::ops::compaction_report::Repaired;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, Selection};
 use crate::shard::mailbox::{Damage, ShardMessage};
 use crate::shard::repair::lost_entries::{DropError, LostEntries};
@@ -29,27 +28,24 @@ pub(super) async fn answer(
     let lost = LostEntries {
         repairs: broker.repairs(),
         group,
+        view: None,
         numbering: broker.image().epoch_numbering(group),
         // A forced election does without the missing replicas too.
         others: if has_other_copies { Vec::new() } else { others.collect() },
         is_dry_run: false,
     };
     report.forced = Some(match give_up(broker, &lost, damage).await {
-        Ok(dropped) => {
-            report.name += &describe(&dropped);
+        Ok(loss) => {
+            report.name += &loss;
             Forced::Begun
         }
         Err(error) => Forced::Refused(error.to_string()),
     });
 }
 
-/// Returns the offsets of the entries that have got substitutes.
-async fn give_up(
-    broker: &Broker,
-    lost: &LostEntries<'_>,
-    damage: Damage,
-) -> Result<Vec<Range<i64>>, DropError> {
-    let (group, mut dropped) = (lost.group, Vec::new());
+/// Returns a remark on the loss, which is empty if there is none.
+async fn give_up(broker: &Broker, lost: &LostEntries<'_>, damage: Damage) -> Result<String, DropError> {
+    let (group, mut dropped) = (lost.group, Repaired::default());
     let cut_at = match damage {
         Damage::EntryOfOnlyCopy(index) => {
             dropped = lost.drop_from(index).await?;
@@ -58,11 +54,12 @@ async fn give_up(
         Damage::Entry(index) => lost.first_lost(index.to_wal()).await?.map(|_| index),
         Damage::WholeLog => Some(Damage::WHOLE_LOG),
     };
-    match cut_at {
-        Some(index) => broker.parts.shards.send(group, ShardMessage::CutLog(group, index)),
-        None => broker.parts.shards.repaired(group),
+    if let Some(index) = cut_at {
+        broker.parts.shards.send(group, ShardMessage::CutLog(group, index));
+        return Ok(" (its log is cut at the corruption; later records go to a given-up file)".to_owned());
     }
-    Ok(dropped)
+    broker.parts.shards.repaired(group);
+    Ok(describe(&dropped))
 }
 
 const fn advice(damage: Damage) -> &'static str {
@@ -82,13 +79,16 @@ const fn advice(damage: Damage) -> &'static str {
     }
 }
 
-fn describe(dropped: &[Range<i64>]) -> String {
-    let with_records = dropped.iter().filter(|offsets| !offsets.is_empty());
-    let offsets =
-        Vec::from_iter(with_records.map(|offsets| format!("{} to {}", offsets.start, offsets.end - 1)));
-    if offsets.is_empty() {
-        String::new()
-    } else {
-        format!(" (the corrupt records at offsets {} are LOST)", offsets.join(", "))
-    }
+fn describe(dropped: &Repaired) -> String {
+    let lost = dropped.damaged.iter().map(|(offsets, _)| match offsets.is_empty() {
+        true => format!(" (a corrupt internal entry before offset {} is dropped)", offsets.start),
+        false => {
+            format!(" (the corrupt records at offsets {} to {} are LOST)", offsets.start, offsets.end - 1)
+        }
+    });
+    let aborted = dropped
+        .aborted
+        .iter()
+        .map(|first| format!(" (the transaction from offset {first} is ABORTED: its outcome is unknown)"));
+    lost.chain(aborted).collect()
 }

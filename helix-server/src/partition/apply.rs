@@ -117,6 +117,11 @@ impl Partition {
             // The producer ids of another cluster mean nothing here.
             .filter(|_| !is_copy)
             .inspect(|header| has_transactions |= header.is_transactional())
+            .inspect(|header| {
+                if header.record_count == 0 {
+                    self.producers.note_loss(header.base_offset)
+                }
+            })
             .filter_map(|header| ProducerBatch::from_header(&header, header.base_offset))
             .collect();
         self.producers.commit(index.0, &batches, now_ms);

@@ -19,6 +19,7 @@ pub(crate) mod extras;
 pub(crate) mod history;
 pub(crate) mod last_record;
 pub mod log_start_request;
+pub(crate) mod lost_markers;
 mod marker_windows;
 pub(crate) mod mirrored;
 pub(crate) mod news;

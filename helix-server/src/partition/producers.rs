@@ -134,6 +134,8 @@ pub struct Producers {
     overlay: HashMap<i64, VecDeque<PendingBatch>>,
     /// When the table was read from a checkpoint.
     restored_ms: i64,
+    /// The offset of the last corrupt records that were given up since then.
+    lost_at: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -146,7 +148,7 @@ impl Producers {
     /// The state after a restart from a checkpoint.
     pub fn new(table: ProducerTable) -> Self {
         let restored_ms = table.producers.values().map(|it| it.last_active_ms).min().unwrap_or(0);
-        Self { table, overlay: HashMap::new(), restored_ms }
+        Self { table, overlay: HashMap::new(), restored_ms, lost_at: None }
     }
 
     /// The committed state.
@@ -184,6 +186,8 @@ impl Producers {
             // This is either an old batch or new records with reused sequences. The two cannot be told apart,
             // and clients take "duplicate" for success.
             Decision::Reject(SequenceError::OutOfOrder)
+        } else if self.lost_at > Some(last.last_offset) {
+            accept_any_sequence(claim)
         } else {
             reject_gap(claim)
         }
@@ -210,6 +214,11 @@ impl Producers {
             base_offset: batch.base_offset,
             timestamp_ms: batch.timestamp_ms,
         })
+    }
+
+    /// The records at this offset are lost. Any producer's next batches may have been among them.
+    pub(super) const fn note_loss(&mut self, offset: i64) {
+        self.lost_at = Some(offset);
     }
 
     /// Whether a batch of the producer is known, committed or not.

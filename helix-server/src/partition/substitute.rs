@@ -1,34 +1,70 @@
 //! The entries that take the place of corrupt ones which no replica has. Pure.
 //!
-//! A substitute has an empty batch over the same offsets, so consumers pass it like a gap that compaction has left.
+//! A substitute keeps the markers of transactions. Empty batches cover its other offsets, so consumers pass them
+//! like a gap that compaction has left.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
 use helix_wal::{Payload, Record, RecordKind, without_timestamps};
 
-use super::batch::BATCH_HEADER_BYTES;
 use super::batch::thin::empty_over;
+use super::batch::{BATCH_HEADER_BYTES, BatchHeader, Marker};
 use super::epochs::EpochNumbering;
+use super::slices;
 use crate::entry::{EntryTag, NO_TIMESTAMP, ToRaft};
 
+/// The offsets of consecutive entries.
+pub(crate) fn offsets_of(entries: &[Record]) -> Range<i64> {
+    entries
+        .first()
+        .zip(entries.last())
+        .map_or(0..0, |(first, last)| first.base_offset.0 as i64..last.next_offset().0 as i64)
+}
+
 /// Completes a record of [`helix_wal::Wal::outline_damage`].
-pub(crate) fn from_outline(outline: Record, numbering: EpochNumbering, now_ms: i64) -> Record {
-    let Some(last_offset_delta) = outline.offset_count.checked_sub(1) else {
-        return Record { kind: RecordKind::Entry { tag: EntryTag::NoOp.as_u8() }, ..outline };
-    };
-    let batch = empty_over(
-        outline.base_offset.0 as i64,
-        i32::try_from(last_offset_delta).unwrap_or(i32::MAX),
-        numbering.epoch_of(outline.term.to_raft()),
-    );
+pub(crate) fn from_outline(
+    outline: Record,
+    markers: &BTreeMap<i64, Marker>,
+    numbering: EpochNumbering,
+    now_ms: i64,
+) -> Record {
+    let (mut left, epoch) =
+        (offsets_of(std::slice::from_ref(&outline)), numbering.epoch_of(outline.term.to_raft()));
+    if left.is_empty() {
+        return Record {
+            kind: RecordKind::Entry { tag: EntryTag::NoOp.as_u8() },
+            payload: Payload::empty(),
+            ..outline
+        };
+    }
+    let mut chunks = Vec::new();
+    for (&offset, marker) in markers.range(left.clone()) {
+        chunks.extend(gap(left.start..offset, epoch));
+        chunks.extend(marker.batch(NO_TIMESTAMP).chunks(offset, epoch));
+        left.start = offset + 1;
+    }
+    chunks.extend(gap(left, epoch));
     let written_ms = if outline.max_timestamp_ms == NO_TIMESTAMP { now_ms } else { outline.written_ms() };
     Record {
         kind: RecordKind::Entry { tag: EntryTag::Data.as_u8() },
         max_timestamp_ms: without_timestamps(written_ms),
-        payload: Payload::from_chunks(vec![batch.to_vec().into()]),
+        payload: Payload::from_chunks(chunks),
         ..outline
     }
 }
 
-/// Whether an entry of a partition may be a substitute: it has no content.
+fn gap(offsets: Range<i64>, leader_epoch: i32) -> Option<Bytes> {
+    let last_offset_delta = i32::try_from(offsets.end - offsets.start - 1).unwrap_or(i32::MAX);
+    (!offsets.is_empty()).then(|| empty_over(offsets.start, last_offset_delta, leader_epoch).to_vec().into())
+}
+
+/// Whether an entry of a partition may be a substitute: it has nothing for consumers.
 pub(crate) fn may_be_one(entry: &Record) -> bool {
-    entry.payload.len() == if entry.offset_count == 0 { 0 } else { BATCH_HEADER_BYTES }
+    if entry.offset_count == 0 {
+        return entry.payload.is_empty();
+    }
+    slices::headers::<BATCH_HEADER_BYTES>(&entry.payload)
+        .all(|bytes| BatchHeader::parse(&bytes).is_ok_and(|it| it.record_count == 0 || it.is_control()))
 }

@@ -69,7 +69,7 @@ pub(crate) struct Open {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ended {
     number: u64,
-    offset: i64,
+    pub(super) offset: i64,
     pub(crate) epoch: i16,
     pub(crate) coordinator_epoch: i32,
 }
@@ -126,9 +126,9 @@ impl Aborted {
 /// The committed state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionTable {
-    producers: BTreeMap<i64, ProducerTransactions>,
+    pub(super) producers: BTreeMap<i64, ProducerTransactions>,
     /// In the order of their markers.
-    aborted: VecDeque<Aborted>,
+    pub(super) aborted: VecDeque<Aborted>,
     /// Of the markers below this offset, `aborted` lacks those of short transactions. Readers find them in the log.
     #[serde(skip)]
     pub(super) unlisted_below: i64,
@@ -198,7 +198,7 @@ impl Transactions {
         Self { last_forgotten: (next_offset > 0).then_some(i64::MAX), ..self }
     }
 
-    pub(super) const fn table(&self) -> &TransactionTable {
+    pub(crate) const fn table(&self) -> &TransactionTable {
         &self.table
     }
 

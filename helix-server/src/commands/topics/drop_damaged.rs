@@ -69,17 +69,7 @@ impl DropDamagedArgs {
                     let repaired = self
                         .repair(cluster, leader, index, RepairRequest { from: left.start, is_dry_run })
                         .await?;
-                    for (offsets, node) in repaired.damaged {
-                        let records = node.map_or(format!("{verb}dropped"), |node| {
-                            format!("{verb}copied from node {node}")
-                        });
-                        table.row([
-                            index.into(),
-                            offsets.start.into(),
-                            (offsets.end - 1).into(),
-                            records.into(),
-                        ]);
-                    }
+                    add_rows(table, index, &repaired, verb);
                     left = repaired.left.start..left.end.min(repaired.left.end);
                 }
             }
@@ -112,5 +102,23 @@ impl DropDamagedArgs {
                 Err(format!("node {leader} doesn't know this command: it needs a newer release of Helix"))
             })
             .map_err(|reason: String| Failure::new(format!("partition {index} of {}: {reason}", self.topic)))
+    }
+}
+
+fn add_rows(table: &mut Table, partition: i32, repaired: &Repaired, verb: &str) {
+    let mut add = |first: i64, last: i64, text: String| {
+        table.row([partition.into(), first.into(), last.into(), text.into()])
+    };
+    for (offsets, node) in &repaired.damaged {
+        match node {
+            Some(node) => add(offsets.start, offsets.end - 1, format!("{verb}copied from node {node}")),
+            None if offsets.is_empty() => {
+                add(offsets.start, offsets.start, format!("kept; internal entry before it {verb}dropped"))
+            }
+            None => add(offsets.start, offsets.end - 1, format!("{verb}dropped")),
+        }
+    }
+    for &first in &repaired.aborted {
+        add(first, first, format!("whole transaction {verb}aborted: its outcome is unknown"));
     }
 }

@@ -17,6 +17,7 @@ mod lookup;
 mod marker;
 mod recompress;
 mod records;
+pub(crate) mod remains;
 mod rules;
 mod schema_ids;
 pub(crate) mod settle;

@@ -326,3 +326,32 @@ fn producers_expire_although_their_node_restarts_daily() {
     assert!(producers.expired(start_ms + 60_000, DAY_MS).is_empty());
     assert_eq!(producers.expired(start_ms + DAY_MS / 2, DAY_MS), [1]);
 }
+
+#[test]
+fn a_producer_may_skip_sequences_once_after_records_were_given_up() {
+    let stored = |sequence: i32| {
+        let offset = sequence.into();
+        ProducerBatch {
+            producer_id: 1,
+            epoch: 0,
+            first_sequence: sequence,
+            last_sequence: sequence,
+            base_offset: offset,
+            last_offset: offset,
+            timestamp_ms: 0,
+        }
+    };
+    let sent = |first_sequence| SequenceClaim {
+        producer_id: 1,
+        epoch: 0,
+        first_sequence,
+        record_count: 1,
+        after_rejection: false,
+    };
+    let mut producers = Producers::default();
+    producers.commit(1, &[stored(0)], 0);
+    producers.note_loss(1);
+    assert_eq!(producers.decide(&sent(2)), Decision::Append);
+    producers.append_pending(3, stored(2));
+    assert_eq!(producers.decide(&sent(4)), Decision::Reject(SequenceError::OutOfOrder));
+}

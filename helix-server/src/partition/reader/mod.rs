@@ -6,6 +6,7 @@ pub(crate) mod by_time;
 pub(crate) mod clean_section;
 pub(crate) mod dirt;
 pub(crate) mod limits;
+pub(crate) mod lost_markers;
 pub(crate) mod records;
 pub(crate) mod salvage;
 

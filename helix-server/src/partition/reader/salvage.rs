@@ -19,6 +19,7 @@ use crate::partition::view::PartitionView;
 const READ_LIMIT: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
 
 /// A replica that no leader writes to.
+#[derive(Clone)]
 pub(crate) struct Salvage {
     pub(crate) wal: Wal,
     pub(crate) group: helix_raft::GroupId,

@@ -2,22 +2,30 @@
 //! other records keep their offsets.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
 use helix_raft::{GroupId, Index};
 use helix_wal::{DamagedRange, LogIndex, Offset, ReadError, ReadLimit, RepairError, Wal};
 use thiserror::Error;
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::Repairs;
 use crate::entry::ToWal;
 use crate::ids::NodeId;
 use crate::ops::compaction_report::Repaired;
+use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::epochs::EpochNumbering;
+use crate::partition::reader::lost_markers;
 use crate::partition::substitute;
+use crate::partition::transactions::TransactionTable;
+use crate::partition::view::PartitionView;
+use crate::shard::checkpoint::GroupCheckpoint;
 
 const PART: ReadLimit = ReadLimit { max_bytes: 4 << 20, max_records: 4096 };
-/// A request of `topics drop-damaged` reads this much, so that it ends before the client's timeout.
-const REQUEST_BYTES: u64 = 128 << 20;
+/// A request of `topics drop-damaged` searches for about this long, so that it ends before the client's timeout.
+const REQUEST_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Error)]
 pub(crate) enum DropError {
@@ -36,6 +44,8 @@ pub(crate) enum DropError {
 pub(crate) struct LostEntries<'a> {
     pub(crate) repairs: &'a Repairs,
     pub(crate) group: GroupId,
+    /// `None` if the replica is not open.
+    pub(crate) view: Option<Arc<PartitionView>>,
     pub(crate) numbering: EpochNumbering,
     /// These nodes must say that they lack an entry.
     pub(crate) others: Vec<NodeId>,
@@ -43,12 +53,12 @@ pub(crate) struct LostEntries<'a> {
 }
 
 impl LostEntries<'_> {
-    /// Drops what is lost from this entry on. Returns the offsets of the dropped records.
-    pub(crate) async fn drop_from(&self, index: Index) -> Result<Vec<Range<i64>>, DropError> {
-        Ok(self.search(index.to_wal(), u64::MAX).await?.0)
+    /// Drops the lost entries from this one on.
+    pub(crate) async fn drop_from(&self, index: Index) -> Result<Repaired, DropError> {
+        self.search(index.to_wal(), 0..0, None).await
     }
 
-    /// Drops what is lost in the next part of these offsets.
+    /// Drops the lost entries in the next part of these offsets.
     pub(crate) async fn drop_some(&self, offsets: Range<i64>) -> Result<Repaired, DropError> {
         let (group, before) = (self.group.to_wal(), u64::try_from(offsets.start.saturating_sub(1)));
         // Entries without offsets may precede the first record.
@@ -58,10 +68,8 @@ impl LostEntries<'_> {
                 Ok(found) => Ok(found?.unwrap_or_default()),
                 Err(_) => Ok(LogIndex(0)),
             });
-        let (dropped, next) = self.search(first.await?, REQUEST_BYTES).await?;
-        let with_records = dropped.into_iter().filter(|offsets| !offsets.is_empty());
-        let damaged = with_records.map(|offsets| (offsets, None)).collect();
-        Ok(Repaired { left: next.unwrap_or(offsets.end)..offsets.end, damaged })
+        let until = Instant::now() + REQUEST_TIME;
+        self.search(first.await?, offsets, Some(until)).await
     }
 
     /// Repairs what other nodes have of the damage from this entry on. Returns the first range that stays damaged.
@@ -79,20 +87,25 @@ impl LostEntries<'_> {
         Ok(None)
     }
 
-    /// Returns the dropped offsets, and the offset at which to continue unless the log has ended.
+    /// Reads to the end of the log, or until the time is over and some of the `offsets` are done.
     async fn search(
         &self,
         mut next: LogIndex,
-        max_bytes: u64,
-    ) -> Result<(Vec<Range<i64>>, Option<i64>), DropError> {
-        let (group, mut dropped, mut read_bytes) = (self.group.to_wal(), Vec::new(), 0);
+        offsets: Range<i64>,
+        until: Option<Instant>,
+    ) -> Result<Repaired, DropError> {
+        let (group, mut found) =
+            (self.group.to_wal(), Repaired { left: offsets.end..offsets.end, ..Repaired::default() });
         loop {
             match self.on_wal(move |wal| Ok(wal.scan(group, next.max(LogIndex(1)), PART))).await? {
                 Ok(entries) => {
-                    let Some(last) = entries.last() else { return Ok((dropped, None)) };
-                    read_bytes += entries.iter().map(|it| it.record.payload.len() as u64).sum::<u64>();
-                    if read_bytes >= max_bytes {
-                        return Ok((dropped, Some(last.record.next_offset().0 as i64)));
+                    let Some(last) = entries.last() else { return Ok(found) };
+                    let end = last.record.next_offset().0 as i64;
+                    if end > offsets.start
+                        && last.record.offset_count > 0
+                        && until.is_some_and(|until| Instant::now() >= until)
+                    {
+                        return Ok(Repaired { left: end..offsets.end, ..found });
                     }
                     next = last.record.index.next();
                 }
@@ -100,7 +113,7 @@ impl LostEntries<'_> {
                 Err(ReadError::Damaged { index, .. }) => {
                     next = next.max(index).next();
                     if let Some(range) = self.first_lost(index).await? {
-                        dropped.extend(self.replace(range).await?);
+                        self.replace(range, &mut found).await?;
                         next = next.max(range.last.next());
                     }
                 }
@@ -109,21 +122,26 @@ impl LostEntries<'_> {
         }
     }
 
-    /// Returns the offsets of the entries.
-    async fn replace(&self, range: DamagedRange) -> Result<Option<Range<i64>>, DropError> {
-        let (group, env) = (self.group, self.repairs.inner.parts.env.clone());
-        let outlines = self.on_wal(move |wal| wal.outline_damage(range)).await?;
-        let ends = outlines.first().zip(outlines.last());
-        let offsets = ends.map(|(first, last)| first.base_offset.0 as i64..last.next_offset().0 as i64);
-        if !self.is_dry_run {
-            let complete = |outline| substitute::from_outline(outline, self.numbering, env.stamp_ms());
-            let substitutes = Vec::from_iter(outlines.into_iter().map(complete));
-            env.show_substitutes(group, &substitutes);
-            self.on_wal(move |wal| wal.replace_damaged(&substitutes)).await?;
-            warn!(%group, ?offsets, "an operator has dropped damaged records");
-            self.repairs.inner.reported.notify_one();
-        }
-        Ok(offsets)
+    async fn replace(&self, range: DamagedRange, found: &mut Repaired) -> Result<(), DropError> {
+        let (&Self { group, numbering, is_dry_run, .. }, view) = (self, self.view.clone());
+        let env = self.repairs.inner.parts.env.clone();
+        let replacing = self.on_wal(move |wal| {
+  let outlines = wal.outline_damage(range)?;
+  let (offsets, markers) = (substitute::offsets_of(&outlines), lost_markers::find(wal, &outlines, transactions(wal, group, view.as_deref())?)?);
+  if !is_dry_run {
+   let complete = |outline| substitute::from_outline(outline, &markers.by_offset, numbering, env.stamp_ms());
+   let substitutes = Vec::from_iter(outlines.into_iter().map(complete));
+   env.show_substitutes(group, &substitutes);
+   wal.replace_damaged(&substitutes)?;
+   warn!(%group, ?offsets, aborted = ?markers.presumed_aborts, "an operator has dropped damaged records");
+  }
+  Ok((offsets, markers.presumed_aborts))
+ });
+        let (offsets, aborted) = replacing.await?;
+        found.damaged.push((offsets, None));
+        found.aborted.extend(aborted);
+        self.repairs.inner.reported.notify_one();
+        Ok(())
     }
 
     async fn on_wal<T: Send + 'static>(
@@ -137,4 +155,21 @@ impl LostEntries<'_> {
         let wal = dirs.of_group(self.group).wal.clone();
         Ok(self.repairs.blocking(move || work(&wal)).await.ok_or(DropError::Interrupted)??)
     }
+}
+
+/// The newest state of a replica's transactions, and the offset up to which it reaches.
+fn transactions(
+    wal: &Wal,
+    group: GroupId,
+    view: Option<&PartitionView>,
+) -> Result<(TransactionTable, i64), RepairError> {
+    if let Some(view) = view {
+        let end = view.high_watermark();
+        return Ok((view.transactions().table().clone(), end));
+    }
+    let Some(stored) = wal.read_group(group.to_wal())?.checkpoint else { return Ok(Default::default()) };
+    let whole = GroupCheckpoint::decode(&stored.record.payload.to_bytes()).ok();
+    let state = whole.and_then(|it| PartitionCheckpoint::decode_state(&it.state, 0).ok());
+    // Without it, the search begins at the start of the log.
+    Ok(state.map(|(it, _)| (it.transactions, it.next_offset)).unwrap_or_default())
 }

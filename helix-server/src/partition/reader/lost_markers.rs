@@ -1,0 +1,55 @@
+//! Finds the markers of transactions that the substitutes of corrupt entries must have.
+
+use helix_wal::{GroupId, LogIndex, Offset, ReadError, ReadLimit, Record, Wal};
+
+use super::records::has_records;
+use crate::partition::batch::remains;
+use crate::partition::lost_markers::{MarkerSearch, Markers};
+use crate::partition::slices;
+use crate::partition::substitute::offsets_of;
+use crate::partition::transactions::TransactionTable;
+
+const PART: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
+
+/// `outlines` are consecutive entries. The table has the batches below `table_end`.
+pub(crate) fn find(
+    wal: &Wal,
+    outlines: &[Record],
+    (table, table_end): (TransactionTable, i64),
+) -> Result<Markers, ReadError> {
+    let with_records = outlines.iter().filter(|it| it.offset_count > 0);
+    let stored: Option<Vec<_>> = with_records
+        .map(|it| remains::markers(&it.payload.to_bytes(), offsets_of(std::slice::from_ref(it))))
+        .collect();
+    if let Some(stored) = stored {
+        return Ok(Markers {
+            by_offset: stored.into_iter().flatten().collect(),
+            presumed_aborts: Vec::new(),
+        });
+    }
+    let mut search = MarkerSearch::new(offsets_of(outlines), table, table_end);
+    scan(wal, outlines[0].group, &mut search)?;
+    Ok(search.finish())
+}
+
+fn scan(wal: &Wal, group: GroupId, search: &mut MarkerSearch) -> Result<(), ReadError> {
+    let mut next = match wal.index_at_offset(group, Offset(search.start() as u64)) {
+        Err(ReadError::Damaged { index, .. }) => index,
+        found => found?.unwrap_or(LogIndex(1)),
+    };
+    loop {
+        match wal.scan(group, next, PART) {
+            Ok(entries) => {
+                let with_records = entries.iter().filter(|it| has_records(&it.record));
+                let needs_more = with_records
+                    .flat_map(|it| slices::batches(&it.record.payload))
+                    .all(|batch| search.note(&batch));
+                let Some(last) = entries.last().filter(|_| needs_more) else { return Ok(()) };
+                next = last.record.index.next();
+            }
+            Err(ReadError::BelowStart { start_index, .. }) => next = start_index.next(),
+            Err(ReadError::Damaged { index, .. }) => next = next.max(index).next(),
+            Err(error) => return Err(error),
+        }
+    }
+}
