@@ -53,6 +53,11 @@ impl DeclaredDirs<'_> {
     }
 }
 
+/// Checks the value with which a node starts.
+pub(crate) fn check_own(config: &ServerConfig) -> Result<(), String> {
+    check("", &config.broker.node_options().cordoned_dirs, &[DeclaredDirs(&declared(config).collect())])
+}
+
 /// Checks a new value for these nodes. Entries that are stored already may stay.
 pub(crate) fn check(before: &str, after: &str, nodes: &[DeclaredDirs<'_>]) -> Result<(), String> {
     let mut added = entries(after).filter(|entry| entries(before).all(|stored| stored != *entry)).peekable();

@@ -16,6 +16,7 @@ pub(crate) type Copies = BTreeMap<DirId, Option<(Term, Index)>>;
 
 pub(crate) struct Adoption<'a> {
     pub(crate) adopted: &'a [DirId],
+    pub(crate) open: &'a [DirId],
     /// The state file before the adoption.
     pub(crate) directories: &'a Directories,
     /// The logs that were emptied or damaged, and that no leader has verified since.
@@ -39,14 +40,15 @@ impl Adoption<'_> {
             return Some(if end.is_some() { best } else { DirId::LOST });
         };
         let current_end = copies.get(&current).copied().flatten().unwrap_or_default();
-        (self.damaged.contains(group) && end > Some(current_end)).then_some(best)
+        let is_empty = self.open.contains(&current) && current_end.1 == Index::ZERO;
+        ((is_empty || self.damaged.contains(group)) && end > Some(current_end)).then_some(best)
     }
 }
 
 #[test]
 fn the_longest_adopted_log_replaces_only_a_lost_or_shorter_unverified_one() {
     let group = GroupId(1);
-    // Directories 1 and 2 are adopted, 3 is listed, and 4 was given up.
+    // Directories 1 and 2 are adopted, 3 is listed but may be offline, and 4 was given up.
     let chosen = |assigned: Option<u32>, is_damaged: bool, copies: &[(u32, Option<u64>)]| {
         let directories = Directories {
             secondary: [(DirId(3), Default::default())].into(),
@@ -56,12 +58,19 @@ fn the_longest_adopted_log_replaces_only_a_lost_or_shorter_unverified_one() {
         let damaged = if is_damaged { Recovering::all() } else { Recovering::Nothing };
         let copies =
             copies.iter().map(|(id, end)| (DirId(*id), end.map(|end| (Term(1), Index(end))))).collect();
-        Adoption { adopted: &[DirId(1), DirId(2)], directories: &directories, damaged: &damaged }
-            .choose(group, &copies)
+        Adoption {
+            adopted: &[DirId(1), DirId(2)],
+            open: &[DirId::PRIMARY],
+            directories: &directories,
+            damaged: &damaged,
+        }
+        .choose(group, &copies)
     };
     assert_eq!(chosen(None, false, &[(1, Some(9)), (2, Some(5))]), Some(DirId(1)));
     assert_eq!(chosen(None, false, &[(1, None), (2, Some(5))]), Some(DirId(2)));
     assert_eq!(chosen(None, false, &[(1, None)]), Some(DirId::LOST));
+    assert_eq!(chosen(Some(0), false, &[(1, Some(9))]), Some(DirId(1)));
+    assert_eq!(chosen(Some(3), false, &[(1, Some(9))]), None);
     assert_eq!(chosen(Some(1), false, &[]), Some(DirId::LOST));
     assert_eq!(chosen(Some(4), false, &[(1, Some(9))]), Some(DirId(1)));
     assert_eq!(chosen(Some(3), true, &[(1, Some(9)), (3, Some(0))]), Some(DirId(1)));

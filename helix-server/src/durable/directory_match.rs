@@ -104,6 +104,7 @@ pub(crate) fn matched(
             Found::Blank | Found::Hung | Found::Unusable(_) => vacant.push((path, found)),
         }
     }
+    all.check_one_cluster()?;
     let missing = known.map_or(Ok(0), |known| all.add_missing(&known.directories, &vacant, settings.lost))?;
     // While one is missing, a blank path may be its mount point.
     for (path, found) in vacant.into_iter().filter(|_| missing == 0) {
@@ -121,6 +122,16 @@ pub(crate) fn matched(
 }
 
 impl Matched {
+    /// A blank primary doesn't know its cluster, so only the other directories can tell of a wrong mount.
+    fn check_one_cluster(&self) -> Result<(), String> {
+        let mut clusters =
+            self.present.values().filter_map(|(path, label, _)| Some((path.display(), label.owner?.cluster)));
+        let Some((first, cluster)) = clusters.next() else { return Ok(()) };
+        clusters.find(|(_, other)| *other != cluster).map_or(Ok(()), |(path, other)| {
+            Err(format!("{first} belongs to cluster {cluster}, but {path} to {other}: check the mounts"))
+        })
+    }
+
     /// Decides on the listed directories that were not found. Returns how many of them need a vacant path.
     fn add_missing(
         &mut self,

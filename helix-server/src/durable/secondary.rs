@@ -107,8 +107,11 @@ pub(crate) fn look(directory: &dyn Disk) -> io::Result<Found> {
             return Ok(Found::Unusable(format!("it has files such as {name:?}, but no id")));
         }
     };
-    let [even, odd] = MARK_FILES.map(|name| NoteFile::read(directory, name));
-    let marks = [even?, odd?].concat();
+    let marks = match MARK_FILES.map(|name| NoteFile::read(directory, name)) {
+        [Err(error), Err(_)] => return Err(error),
+        // One unreadable mark counts as a damaged one.
+        marks => marks.map(Result::unwrap_or_default).concat(),
+    };
     Ok(Found::Secondary(Label {
         id,
         replica,

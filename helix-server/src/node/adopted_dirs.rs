@@ -35,6 +35,7 @@ pub(super) fn list(
     }
     let adoption = Adoption {
         adopted: &Vec::from_iter(dirs.iter().map(|one| one.id)),
+        open: &Vec::from_iter(opened.iter().map(|(dir, _)| dir.id)),
         directories: state.directories(),
         damaged: &state_file::damaged(&*opened[0].0.root),
     };

@@ -15,6 +15,7 @@ use super::parts::Parts;
 use super::secondary_dirs::{self, Locked, Secondaries, Survey};
 use super::stored_logs::Logs;
 use super::wal_opener::{Opened, WalOpener};
+use crate::config::cordons;
 use crate::config::{ServerConfig, WriteDurability};
 use crate::durable::directories::{DirChange, DirId};
 use crate::durable::directory_match::Trust;
@@ -142,6 +143,9 @@ fn lock(env: &Env, config: &ServerConfig) -> Result<(DataDir, Secondaries), Open
     let (count, mut survey) = (config.log_dirs().count(), Survey::new(env, config));
     // If the primary hangs, this line is the last one.
     info!("opening the data directory {}", config.data_dir.display());
+    if let Err(problem) = cordons::check_own(config) {
+        warn!("{problem}");
+    }
     own_directory::check_image(config)?;
     own_directory::check_complete(&config.data_dir)?;
     // A refused start must leave nothing at the mount point of the primary.

@@ -145,7 +145,11 @@ impl GroupReport {
 
     /// Whether a takeover is refused, or would be.
     const fn is_left_alone(&self) -> bool {
-        self.needs_takeover && matches!(self.forced, Some(Forced::Refused(_)))
+        self.needs_takeover && self.is_refused()
+    }
+
+    const fn is_refused(&self) -> bool {
+        matches!(self.forced, Some(Forced::Refused(_)))
     }
 }
 
@@ -212,8 +216,8 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
         return Ok(is_done(request, &response));
     }
     // A refusal has its own advice.
-    let is_refused = |report: &GroupReport| matches!(report.forced, Some(Forced::Refused(_)));
-    let mut open = response.groups.iter().filter(|report| report.waits() && !is_refused(report)).peekable();
+
+    let mut open = response.groups.iter().filter(|report| report.waits() && !report.is_refused()).peekable();
     if !request.force && open.peek().is_none() {
         return Ok(false);
     }
@@ -263,6 +267,16 @@ fn await_leaders(
             writeln!(out, "{} group(s) still wait for a leader, for the reasons above", waiting.len())?;
             return Ok(false);
         }
+        if waiting.iter().all(|report| needs_disk(report, &forced)) {
+            for report in
+                waiting.iter().map(|now| earlier(now, &forced).filter(|it| it.is_refused()).unwrap_or(now))
+            {
+                if let Some(Forced::Refused(reason)) = &report.forced {
+                    writeln!(out, "{} still waits: {reason}", report.name)?;
+                }
+            }
+            return Ok(false);
+        }
         if began.elapsed() > ELECTION_TIMEOUT {
             for report in &waiting {
                 writeln!(out, "still {report}")?;
@@ -293,6 +307,12 @@ fn is_done(request: &RecoverRequest, response: &RecoverResponse) -> bool {
 /// Whether a group's takeover was refused, so that waiting doesn't help.
 fn is_hopeless(report: &GroupReport, forced: &RecoverResponse) -> bool {
     earlier(report, forced).is_some_and(GroupReport::is_left_alone)
+}
+
+/// Whether a group waits for an offline log directory, or for a node that may repair its corruption.
+fn needs_disk(report: &GroupReport, forced: &RecoverResponse) -> bool {
+    let was_refused = earlier(report, forced).is_some_and(GroupReport::is_refused);
+    report.is_refused() && !report.needs_takeover && (was_refused || report.replica.in_service())
 }
 
 /// The report on the same group in an earlier response. Responses list their groups in order.

@@ -3,7 +3,7 @@
 //! Cutting its log loses nothing if another replica leads. Otherwise it may be the only copy of later entries,
 //! so it stays whole until every other replica has said that it lacks the damaged one.
 
-use helix_raft::{GroupId, Index, ReplicaId, planted};
+use helix_raft::{GroupId, Index, Membership, ReplicaId, planted};
 use tracing::warn;
 
 use super::core::Shard;
@@ -69,6 +69,22 @@ impl Shard {
             _ => self.context.image.load().moves().of(group).is_some(),
         };
         !has_further && self.replicas.targets(group).iter().all(|replica| *replica == self.context.me)
+    }
+
+    /// Whether no other live node leads a partition, so that none is known to have all its records.
+    pub(super) fn lacks_leader(&self, group: GroupId) -> bool {
+        let leader = self.context.leaders.get(group).and_then(|info| info.leader);
+        group != METADATA_GROUP && leader.is_none_or(|it| it == self.context.me || !self.peers.is_present(it))
+    }
+
+    /// Whether a damaged log has this replica as its only voter, but may have lost the entries that added others.
+    pub(super) fn may_have_gained_voters(&self, group: GroupId) -> bool {
+        let is_sole =
+            |members: Membership| members.is_sole_voter(self.context.me) && members.lone_voter().is_none();
+        group != METADATA_GROUP
+            && !(self.is_current && self.is_only_replica(group))
+            && self.raft.status(group).is_some_and(|it| is_sole(it.membership))
+            && !planted("former-sole-voter-leads")
     }
 
     /// Whether a partition has one replica, or had one before its move.

@@ -52,12 +52,22 @@ impl DivergedFile {
     }
 
     /// Like [`Self::write`], if a takeover since the end of the log may have been forced. `last` is the newest one.
-    pub(crate) fn write_if_given_up(mut self, last: Option<Takeover>) -> bool {
+    pub(crate) fn write_if_given_up(&self, last: Option<Takeover>) -> bool {
         let Some(last) = last else { return true };
-        let Ok(log) = self.replica.wal.read_group(self.replica.group.to_wal()) else { return false };
-        let end = Term(log.bounds.last_term.0 + if last.forced { 0 } else { TAKEOVER_TERMS });
-        self.replica.stored_section = Arc::new(stored_section(&log).unwrap_or_default());
+        let Some(log) = self.replica.wal.bounds(self.replica.group.to_wal()) else { return true };
+        let end = Term(log.last_term.0 + if last.forced { 0 } else { TAKEOVER_TERMS });
+
         !is_takeover_between(end, last.term) || self.write()
+    }
+
+    /// Only the checkpoint names the clean section of a replica that is not open.
+    fn with_section(&self) -> io::Result<Salvage> {
+        let mut replica = self.replica.clone();
+        if replica.view.is_none() && replica.after.is_none() {
+            let log = replica.wal.read_group(replica.group.to_wal()).map_err(io::Error::other)?;
+            replica.stored_section = Arc::new(stored_section(&log).unwrap_or_default());
+        }
+        Ok(replica)
     }
 
     /// Returns whether the file exists now, or the replica has no records.
@@ -105,7 +115,7 @@ impl DivergedFile {
         self.check_space(least_bytes)?;
         let file = self.directory.create(unfinished, 0)?;
         let mut out = BufWriter::with_capacity(BUFFER_BYTES, Appender { of: self, file: &*file, bytes: 0 });
-        let unreadable = self.replica.export(&mut out)?;
+        let unreadable = self.with_section()?.export(&mut out)?;
         out.flush()?;
         self.directory.rename(unfinished, name)?;
         self.directory.sync_dir().map(|()| unreadable)

@@ -173,6 +173,7 @@ impl Shard {
     pub(super) fn delete_group(&mut self, group: GroupId) {
         self.context.env.show(group, &Event::Deleted);
         self.change_state(group, ReplicaEvent::Deleted);
+        self.context.partitions.set_lone(group, false);
         self.recovered.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) =

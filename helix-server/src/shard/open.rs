@@ -169,6 +169,8 @@ impl Shard {
         if let Some(recovered) = recovered {
             self.replicas.record_mut(group).contents = Contents::Recovered(Box::new(recovered));
         }
+        let may_be_lone = self.may_be_lone(group);
+        self.context.partitions.set_lone(group, may_be_lone);
         self.try_change_state(group, ReplicaEvent::EntryUnreadable(index))
     }
 
@@ -230,10 +232,11 @@ impl Shard {
     /// Opens a replica whose log ends before a damaged entry that no other replica has.
     fn truncate(&mut self, group: GroupId, mut prepared: Prepared, damaged: Index) -> Result<(), String> {
         let options = &mut prepared.options;
-        let may_be_lone =
-            newest_membership(options).lone_voter() == Some(self.context.me) || self.may_be_lone(group);
+        let may_be_last = newest_membership(options).lone_voter() == Some(self.context.me)
+            || self.may_be_lone(group)
+            || self.lacks_leader(group);
         let is_marked = options.recovering && self.context.damaged.contains(group);
-        if is_marked && !may_be_lone {
+        if is_marked && !may_be_last {
             return self.prepare(group, prepared, ReplicaEvent::Loaded);
         }
         // The replica's votes and acknowledgements must not count until a leader has confirmed its log, also
@@ -241,7 +244,7 @@ impl Shard {
         warn!(%group, %damaged, "no other replica has the damaged entry: truncating the local log before it and marking this replica as recovering");
         options.recovering = true;
         self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
-        self.give_up(group, Some(damaged.prev()), may_be_lone);
+        self.give_up(group, Some(damaged.prev()), may_be_last);
         Ok(())
     }
 

@@ -25,7 +25,15 @@ impl Shard {
         self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
         self.context.dirs.reserve(group, self.context.dirs.get(dir));
         self.recovered.remove(&group);
-        self.delete_log(group);
+        // An earlier copy in that directory may have records that no other replica has.
+        if self.context.dirs.get(dir).has_entries(group)
+            && (self.replicas.targets(group).len() <= 2
+                || self.context.image.load().takeovers().of(group).is_some())
+        {
+            self.give_up(group, None, true);
+        } else {
+            self.delete_log(group);
+        }
         self.context.metrics.replica_reset();
         Ok(())
     }

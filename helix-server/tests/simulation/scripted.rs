@@ -7,16 +7,19 @@ mod coordinators;
 mod costs;
 mod disks;
 mod jobs;
+mod last_copy;
 mod log_dirs;
 mod many_topics;
 mod metadata;
 mod missing_data;
 mod moves;
 mod pairs;
+mod returning_dirs;
 mod scaling;
 mod schemas;
 mod shares;
 mod sick_nodes;
+mod sick_pairs;
 mod stores;
 mod tiering;
 
@@ -28,7 +31,7 @@ use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse
 
 use crate::clients::call::Connection;
 use crate::clients::ledger::{Ledger, Partition};
-use crate::clients::{admin, producer, reader};
+use crate::clients::{admin, keyed, producer, reader};
 use crate::fleet::Fleet;
 use crate::network::{LinkConditions, Place};
 use crate::plan::{Extras, Plan, TOPIC};
@@ -108,6 +111,36 @@ async fn leader(world: &World) -> (Place, Connection) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     panic!("no node leads");
+}
+
+/// Writes each value in an entry of its own.
+async fn write_values(world: &World, values: &[&'static str]) {
+    let (_, node) = leader(world).await;
+    for value in values {
+        let batch = keyed::batch(vec![(None, Some((*value).into()))], keyed::PAST_MS);
+        while producer::write(&node, &partition(), batch.clone())
+            .await
+            .inspect(|code| assert_eq!(*code, 0))
+            .is_none()
+        {}
+    }
+    tokio::time::sleep(2 * SETTLED).await;
+}
+
+/// Which of these values a consumer gets from the leader before an error.
+async fn readable<const N: usize>(world: &World, values: [&str; N]) -> [bool; N] {
+    let ((_, node), mut offset, mut read) = (leader(world).await, 0, String::new());
+    loop {
+        let request = reader::request(&partition(), offset, 1);
+        let Some(response) = node.ask::<FetchResponse>(ApiKey::Fetch, reader::FETCH_VERSION, &request).await
+        else {
+            continue;
+        };
+        let batches = response.responses[0].partitions[0].records.clone().unwrap_or_default();
+        let Some(end) = keyed::end_of(&batches) else { return values.map(|value| read.contains(value)) };
+        read += &String::from_utf8_lossy(&batches);
+        offset = end;
+    }
 }
 
 #[test]

@@ -484,16 +484,19 @@ async fn settle(
 ) -> Result<(), String> {
     let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
     let mut doubt = world.clock_doubt();
+    let mut dropping = Vec::new();
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
             if Instant::now() + RECOVERY_TIMEOUT / 2 >= deadline {
                 give_up_history(world).await;
             }
-            if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline {
-                for topic in faults.topics_beyond_repair(world) {
-                    tokio::spawn(damaged::drop_all(world.nodes.clone(), topic));
-                }
+            if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline
+                && dropping.iter().all(tokio::task::JoinHandle::is_finished)
+            {
+                let topics = faults.topics_beyond_repair(world).into_iter();
+                dropping =
+                    topics.map(|topic| tokio::spawn(damaged::drop_all(world.nodes.clone(), topic))).collect();
             }
             faults.force(world);
             force_at += FORCE_INTERVAL;

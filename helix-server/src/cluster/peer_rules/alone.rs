@@ -65,10 +65,12 @@ impl PeerSnapshot {
     /// Whether a lone leader can promote its partner without having to drop it again soon. A full partner stays
     /// out even if the leader is full too: only alone can the leader commit the deletions that free both.
     pub(crate) fn may_rejoin(&self, group: GroupId, partner: ReplicaId) -> bool {
-        let is_urgent = !self.can_continue_alone(group);
+        let is_steady = !self.reach.just_returned.contains(&partner) && !self.holds_up_pair(group, partner);
+        let is_urgent = !self.can_continue_alone(group)
+            && self.is_present(partner)
+            && !self.reach.unreachable.contains(&partner);
         !self.is_stopping(partner)
-            && (is_urgent || !self.reach.just_returned.contains(&partner))
-            && !self.holds_up_pair(group, partner)
+            && (is_steady || is_urgent)
             && self.replica_fitness(partner, group).stores_records()
     }
 

@@ -109,3 +109,14 @@ fn another_primary_adopts_only_its_nodes_directories_and_only_on_request() {
         assert!(outcome.contains(wanted), "{label:?}: {outcome}");
     }
 }
+
+#[test]
+fn directories_of_two_clusters_are_refused_before_any_is_adopted() {
+    let found = [1, 2].map(|id| {
+        let owner =
+            Owner { node: NodeId(1), replica: ReplicaId(8), cluster: ClusterId::from_bytes([id; 16]) };
+        (PathBuf::from(id.to_string()), Found::Secondary(Label { owner: Some(owner), ..label(id.into(), 7) }))
+    });
+    assert!(matched(None, &found, NOW).unwrap_err().contains("check the mounts"));
+    assert!(matched(None, &found[..1], NOW).is_ok());
+}

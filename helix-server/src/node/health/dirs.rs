@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use super::super::disk::DiskReport;
-use super::symptoms::INTERVAL;
+use super::symptoms::{INTERVAL, fails_to_read};
 use crate::broker::Broker;
 use crate::cluster::health::Impaired;
 use crate::env::disk_meter::DiskSample;
@@ -31,13 +31,13 @@ impl DirCheck {
         );
         let wait = |sample: &DiskSample| sample.read_wait.max(sample.storing_wait());
         self.prompt_for = if wait(&worst) < PROMPT_BELOW { self.prompt_for.saturating_add(1) } else { 0 };
-        self.unreadable.extend(worst.has_failed_read.then_some(broker.dirs().primary().number));
+        self.unreadable.extend(fails_to_read(&worst).then_some(broker.dirs().primary().number));
         for dir in broker.dirs().online().skip(1) {
             let sample = dir.env.disk_meter().sample();
             if INTERVAL * wait(&sample) >= timeout && self.prompt_for > 2 * PROMPT_BELOW {
                 broker.dirs().suspend(dir);
             }
-            self.unreadable.extend(sample.has_failed_read.then_some(dir.number));
+            self.unreadable.extend(fails_to_read(&sample).then_some(dir.number));
             worst = worst.worse(sample);
         }
         worst

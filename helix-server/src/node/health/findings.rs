@@ -25,7 +25,9 @@ pub(super) fn of_symptoms(node: NodeId, symptoms: &Symptoms) -> Vec<Finding> {
         );
         found.push(Condition::DiskSlow.found(node, advice));
     } else if symptoms.link.is_slow {
-        let advice = format!("Its records take {link_ms} ms to reach another node. Check its network.");
+        let advice = format!(
+            "Its records take {link_ms} ms to reach another node. Check its network, and then that of its followers."
+        );
         found.push(Condition::LinkSlow.found(node, advice));
     }
     if symptoms.is_unreadable() {
@@ -81,7 +83,8 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
          lack them. Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up \
-         only those records, and so does `helix-server recover` in a partition without a leader: see \"Corrupt records\" in the manual.",
+         only those records. For a partition without a leader, run `helix-server recover`: \
+         see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );
     Some(Condition::RecordsDamaged.found(broker.node(), advice))

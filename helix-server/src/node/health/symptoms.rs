@@ -36,6 +36,10 @@ const FOLLOWS_WITHIN: u32 = 32 * PER_SECOND;
 const PROBATION: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(1800));
 const RELAPSES_FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
+pub(super) const fn fails_to_read(sample: &DiskSample) -> bool {
+    sample.has_failed_read || sample.read_wait >= STALLED_AFTER
+}
+
 /// The recent waits for a disk or a link.
 #[derive(Debug, Default)]
 pub(super) struct Latency {

@@ -76,12 +76,13 @@ fn run(input: &[u8]) {
 fn notes(body: &[u8]) {
     let (disk, body) = (FaultyDisk::new(0), &body[..body.len() / 8 * 8]);
     let head = [crc32fast::hash(body).into(), body.len() as u64 / 8].map(u64::to_le_bytes);
-    for (name, bytes) in [("raw", body), ("whole", &[head.as_flattened(), body].concat())] {
+    for (name, bytes) in [("raw", body), ("owner", &[head.as_flattened(), body].concat())] {
         disk.create(name, 0).and_then(|file| file.write_at(bytes, 0)).expect("the disk works");
         let numbers = within(max_allocated(body), || NoteFile::read(&disk, name)).expect("the disk works");
         let loss = helix_wal::inspect::find_loss(&disk, &numbers).expect("the disk works");
         assert_eq!(loss.is_some(), numbers.len() > 3);
     }
+    assert_eq!(helix_server::durable::secondary::is_secondary(&disk), body.len() == 5 * 8);
 }
 
 fn arrivals(body: &[u8]) {

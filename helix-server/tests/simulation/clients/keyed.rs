@@ -250,7 +250,7 @@ fn newest<'a>(
 }
 
 /// The offset after the last batch. Clients continue there, even if its last records are gone.
-fn end_of(mut batches: &[u8]) -> Option<i64> {
+pub(crate) fn end_of(mut batches: &[u8]) -> Option<i64> {
     let mut end = None;
     while let Ok(header) = BatchHeader::parse(batches) {
         end = Some(header.next_offset());

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use helix_server::config::{DiskReplacement, ServerConfig};
-use helix_wal::disk::{Crash, NoteFile};
+use helix_wal::disk::{Crash, Disk, NoteFile};
 
 use super::{Machine, Volume};
 use crate::fleet::dir_path;
@@ -113,6 +113,16 @@ impl Machine {
                 dir.mounted = own;
             }
         }
+    }
+
+    /// The operator makes do with whatever is mounted there.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn accept_dir(&self, number: usize) {
+        self.witness.disk_damaged(self.place());
+        self.with_dir(number, |dir| {
+            dir.unmounted = None;
+            dir.mounted.root.create("accept-loss", 0).expect("the disk works");
+        });
     }
 
     pub(crate) fn end_hang(&self) {

@@ -15,7 +15,7 @@ use crate::witness::Path;
 use crate::world::World;
 
 /// Each node has the partition in the second of its two directories. Returns the leader.
-async fn cluster(heals: bool) -> (World, Place) {
+pub(super) async fn cluster(heals: bool) -> (World, Place) {
     // Two directories may fail then, and only syncs promise that nothing is lost.
     let mut plan = Plan { synced: heals, may_lose: false, ..calm_plan(3, 0) };
     (plan.fleet.dirs, plan.fleet.heal_after_ms, plan.sizes.segment_bytes) =
@@ -28,7 +28,7 @@ async fn cluster(heals: bool) -> (World, Place) {
     (world, place)
 }
 
-async fn write(world: &World, count: usize) -> Place {
+pub(super) async fn write(world: &World, count: usize) -> Place {
     let (place, node) = leader(world).await;
     for _ in 0..count {
         assert!(takes_records(&node).await);
@@ -37,7 +37,7 @@ async fn write(world: &World, count: usize) -> Place {
 }
 
 /// `None` if the replica is offline.
-async fn dir_of(world: &World, place: Place, partition: &Partition) -> Option<String> {
+pub(super) async fn dir_of(world: &World, place: Place, partition: &Partition) -> Option<String> {
     loop {
         if let Some(all) = dir_mover::describe(&world.nodes.connect(place).expect("it serves")).await {
             return all.into_iter().find(|it| it.0 == *partition && !it.2).map(|it| it.1);
@@ -59,7 +59,7 @@ async fn put(world: &World, place: Place, partition: &Partition, dir: usize) {
     assert_eq!(dir_of(world, place, partition).await, Some(dir_path(dir)));
 }
 
-async fn repair(mut world: World) {
+pub(super) async fn repair(mut world: World) {
     for machine in &mut world.machines {
         machine.repair_dirs();
         machine.power_up();

@@ -11,6 +11,7 @@ use super::moves::{move_to, settle, stop, throttle};
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
 use crate::clients::admin::{self, ISR_SHRINK};
 use crate::clients::{keyed, producer};
+use crate::fleet::Fleet;
 use crate::network::Place;
 use crate::plan::{Plan, Shrinking, TOPIC};
 use crate::process::Sickness;
@@ -18,8 +19,13 @@ use crate::witness::Path;
 use crate::world::World;
 
 /// The metadata keeps its majority without both replicas. Returns the leader and the follower.
-async fn pair() -> (World, Place, Place) {
-    let mut plan = Plan { shrinking: Shrinking::Main, synced: false, may_lose: false, ..calm_plan(5, 0) };
+pub(super) async fn pair() -> (World, Place, Place) {
+    pair_in(Fleet::default()).await
+}
+
+pub(super) async fn pair_in(fleet: Fleet) -> (World, Place, Place) {
+    let mut plan =
+        Plan { fleet, shrinking: Shrinking::Main, synced: false, may_lose: false, ..calm_plan(5, 0) };
     plan.sizes.segment_bytes = 64 << 10;
     let world = start(plan).await;
     move_to(&world, [4, 5]).await;
@@ -28,13 +34,13 @@ async fn pair() -> (World, Place, Place) {
     (world, first, 7 - first)
 }
 
-async fn configure(world: &World, name: &'static str, value: &'static str) {
+pub(super) async fn configure(world: &World, name: &'static str, value: &'static str) {
     admin::configure(&world.nodes, Some(TOPIC), &[(name, value)]).await;
     sleep(2 * SETTLED).await;
 }
 
 /// Whether this node acknowledges a record in time.
-async fn writes_within(world: &World, place: Place, limit: Duration) -> bool {
+pub(super) async fn writes_within(world: &World, place: Place, limit: Duration) -> bool {
     let attempt = async || Some(takes_records(&world.nodes.connect(place)?).await);
     let written = async {
         while timeout(SETTLED, attempt()).await != Ok(Some(true)) {
@@ -44,11 +50,11 @@ async fn writes_within(world: &World, place: Place, limit: Duration) -> bool {
     timeout(limit, written).await.is_ok()
 }
 
-async fn writes(world: &World, place: Place) -> bool {
+pub(super) async fn writes(world: &World, place: Place) -> bool {
     writes_within(world, place, 25 * SETTLED).await
 }
 
-async fn assert_whole(world: &World) {
+pub(super) async fn assert_whole(world: &World) {
     assert!(soon(|| world.has_members(1).and(world.witness.agreement()).is_ok()).await);
     assert_eq!(world.witness.verdict(), None);
 }

@@ -1,0 +1,103 @@
+//! Pairs that meet a second fault. Sleeps and timeouts pass in simulated time.
+
+use tokio::time::sleep;
+
+use super::compaction::MARKED;
+use super::disks::soon;
+use super::moves::{settle, stop};
+use super::pairs::{assert_whole, configure, pair, pair_in, writes, writes_within};
+use super::{SETTLED, block_on, readable, write_values};
+use crate::fleet::Fleet;
+use crate::network::Place;
+use crate::process::Sickness;
+use crate::world::World;
+
+async fn make_unreadable(world: &mut World, place: Place) {
+    world.machines[place].set_sickness(Some(Sickness::UnreadableDisk));
+    readable(world, []).await;
+    assert!(soon(|| world.machines[place].knows_it_is_unreadable()).await);
+    sleep(SETTLED).await;
+}
+
+#[test]
+fn an_unreadable_replica_acknowledges_nothing_alone() {
+    for is_alone_first in [true, false] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            write_values(&world, &["a value"; 20]).await;
+            if is_alone_first {
+                stop(&mut world.machines[second]).await;
+            }
+            make_unreadable(&mut world, first).await;
+            world.machines[second].kill_process();
+            assert!(!writes(&world, first).await, "{is_alone_first}");
+            world.machines[first].set_sickness(None);
+            world.machines[second].start();
+            assert_eq!(readable(&world, ["a value"]).await, [true]);
+            assert_whole(&world).await;
+        });
+    }
+}
+
+#[test]
+fn a_corrupt_lone_log_waits_for_an_absent_or_unreadable_partner_despite_force() {
+    for is_absent in [true, false] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            write_values(&world, &[MARKED]).await;
+            world.network.cut(first, second);
+            world.machines[second].pause();
+            sleep(5 * SETTLED).await;
+            assert!(writes(&world, first).await);
+            world.machines[first].kill_process();
+            world.machines[first].damage_bytes(MARKED.as_bytes());
+            world.machines[second].set_sickness(Some(Sickness::UnreadableDisk));
+            world.machines[second].resume();
+            if is_absent {
+                world.machines[second].kill_process();
+            }
+            world.network.heal();
+            world.machines[first].start();
+            sleep(30 * SETTLED).await;
+            world.machines[first].force(crate::plan::TOPIC);
+            assert!(!writes(&world, first).await, "{is_absent}");
+            world.machines[second].set_sickness(None);
+            world.machines[second].start();
+            assert_eq!(readable(&world, [MARKED]).await, [true], "{is_absent}");
+            assert_eq!(world.machines[first].diverged_files(), [""; 0]);
+            assert_whole(&world).await;
+        });
+    }
+}
+
+#[test]
+fn two_full_disks_recover_by_a_lower_retention() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        write_values(&world, &[&*"x".repeat(20_000).leak(); 100]).await;
+        world.machines[second].fill_disk(0);
+        assert!(writes(&world, first).await);
+        settle().await;
+        world.machines[first].fill_disk(0);
+        settle().await;
+        assert!(!writes_within(&world, first, SETTLED).await);
+        configure(&world, "retention.bytes", "1000").await;
+        assert!(writes_within(&world, first, 60 * SETTLED).await);
+        assert_whole(&world).await;
+    });
+}
+
+#[test]
+fn a_pair_whose_node_is_gone_gets_a_second_copy() {
+    block_on(async {
+        let (mut world, first, second) =
+            pair_in(Fleet { heal_after_ms: Some(4000), ..Fleet::default() }).await;
+        world.machines[second].kill_process();
+        assert!(writes(&world, first).await);
+        write_values(&world, &[MARKED]).await;
+        sleep(30 * SETTLED).await;
+        world.machines[first].kill_process();
+        assert_eq!(readable(&world, [MARKED]).await, [true]);
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
