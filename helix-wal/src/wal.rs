@@ -531,15 +531,15 @@ impl Wal {
         repair::repair(self.shared(), entries, Content::Original, &|| self.sync_now())
     }
 
-    /// The terms, offsets and timestamps of damaged entries, and whatever is left of their payloads. An unknown
+    /// The terms, offsets and timestamps of damaged entries, and the remains of their payloads. An unknown
     /// timestamp is -1. Blocks on the disk.
     pub fn outline_damage(&self, range: DamagedRange) -> Result<Vec<Record>, RepairError> {
         let log = self.bounds(range.group).ok_or(ReadError::UnknownGroup(range.group))?;
         repair::outline(self.shared(), log, range)
     }
 
-    /// Like [`Wal::repair`], for entries that no replica has any more. The substitutes need the terms and offsets
-    /// of [`Wal::outline_damage`], and may have any payloads.
+    /// Like [`Wal::repair`], for entries that no replica has any more. The substitutes need the terms and
+    /// offsets of [`Wal::outline_damage`], and may have any payloads.
     pub fn replace_damaged(&self, substitutes: &[Record]) -> Result<u64, RepairError> {
         repair::repair(self.shared(), substitutes, Content::Substitute, &|| self.sync_now())
     }

@@ -20,8 +20,8 @@ enum Role {
     Secondary,
 }
 
-/// The primary keeps its role wherever it is listed or mounted. Otherwise a blank directory gets it: the `wanted`
-/// one, or the first. Returns its place.
+/// The primary keeps its role wherever it is listed or mounted. Otherwise a blank directory gets it: the
+/// `wanted` one, or the first. Returns its place.
 pub(super) fn choose(directories: &[&str], wanted: Option<&str>) -> usize {
     let absolute = |path| std::path::absolute(path).ok();
     let (roles, wanted) = (roles(directories), wanted.and_then(absolute));

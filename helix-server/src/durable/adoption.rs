@@ -10,8 +10,8 @@ use helix_raft::{GroupId, Index, Term};
 use super::directories::{DirId, Directories};
 use super::suspect::Recovering;
 
-/// The last entry of a group's log in each open directory. `None` for the unfinished copy of a move, which lacks
-/// the partition's state.
+/// The last entry of a group's log in each open directory. `None` for the unfinished copy of a move, which
+/// lacks the partition's state.
 pub(crate) type Copies = BTreeMap<DirId, Option<(Term, Index)>>;
 
 pub(crate) struct Adoption<'a> {

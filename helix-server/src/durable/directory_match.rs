@@ -92,7 +92,7 @@ pub(crate) fn matched(
                 }
                 match judge(known, &label, settings).map_err(refused)? {
                     Some(Trust::Older) if !label.is_accepted => {
-                        all.offline.push(Offline::failed(label.id, path, OLDER))
+                        all.offline.push(Offline::failed(label.id, path, OLDER));
                     }
                     Some(trust) => _ = all.present.insert(label.id, (path.clone(), label, trust)),
                     None => vacant.push((path.as_path(), &Found::Blank)),
@@ -196,17 +196,25 @@ fn judge(known: Option<&Known>, label: &Label, settings: Settings<'_>) -> Result
              records, or take the path out of log.dirs"
         )),
         (_, Some(listed)) if !is_newer => Ok(Some(trust_in(label, listed))),
-        (Some(_), Some(_)) => Err(format!("is newer than the primary directory: mount the current primary. {}", without_primary(settings))),
+        (Some(_), Some(_)) => Err(format!(
+            "is newer than the primary directory: mount the current primary. {}",
+            without_primary(settings)
+        )),
         (Some(known), None) if known.retired.contains(&id) || label.is_accepted => Ok(Some(Trust::Adopted)),
         (Some(_), None) => Err(format!(
             "(id {id}) is unknown to the primary directory, which may be an older copy. If it was given up \
              instead, create the file `accept-loss` in it to use its records again"
         )),
         (None, _) if settings.replaces_disk && settings.has_peers => Ok(Some(Trust::Adopted)),
-        (None, _) if known.is_some() && settings.has_peers => Err(
-            "was last used with another primary directory: mount that one, or start with --replace-disk now to \
-             use it with this one".to_owned()),
-        (None, _) => Err(format!("is in use, but the node's primary directory is missing: mount and list it. {}", without_primary(settings))),
+        (None, _) if known.is_some() && settings.has_peers => {
+            Err("was last used with another primary directory: mount that one, or start with \
+             --replace-disk now to use it with this one"
+                .to_owned())
+        }
+        (None, _) => Err(format!(
+            "is in use, but the node's primary directory is missing: mount and list it. {}",
+            without_primary(settings)
+        )),
     }
 }
 

@@ -68,8 +68,8 @@ pub(crate) struct Known {
 }
 
 impl Label {
-    /// Checks that an earlier primary of this node has used the directory, as far as its cluster is known. Another
-    /// cluster's groups have the same numbers, so their records would appear in this one's topics.
+    /// Checks that an earlier primary of this node has used the directory, as far as its cluster is known.
+    /// Another cluster's groups have the same numbers, so their records would appear in this one's topics.
     pub(crate) fn check_origin(&self, node: NodeId, founded: Option<&FoundedCluster>) -> Result<(), String> {
         match (self.owner, founded) {
             (Some(owner), _) if owner.node != node => {

@@ -1,7 +1,8 @@
-//! Takes in directories that the state file doesn't know: those of a lost primary, and those that were given up.
+//! Takes in directories that the state file doesn't know: those of a lost primary, and those that were given
+//! up.
 //!
-//! A directory gets no new mark until the node has found its cluster. So after a wrong mount it still fits its own
-//! primary.
+//! A directory gets no new mark until the node has found its cluster. So after a wrong mount it still fits
+//! its own primary.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -78,7 +79,8 @@ impl Unconfirmed {
         self.0.iter().find_map(|label| Some(label.owner?.cluster))
     }
 
-    /// Checks that the directories belong to this cluster, and marks them. Their former primary then refuses them.
+    /// Checks that the directories belong to this cluster, and marks them. Their former primary then refuses
+    /// them.
     pub(super) fn confirm(
         &self,
         founded: &FoundedCluster,

@@ -40,7 +40,8 @@ struct Leftover {
     segments: BTreeSet<CleanedSegmentId>,
     readers: Weak<PartitionView>,
     since: Instant,
-    /// For a copy that was away: when to save its records, if the partition was forced to continue without them.
+    /// For a copy that was away: when to save its records, if the partition was forced to continue without
+    /// them.
     save_at: Option<Instant>,
 }
 
@@ -241,8 +242,8 @@ impl DirMoves {
         matches!(dir.while_online(saving).await, Some(Ok(true)))
     }
 
-    /// A deletion would be final, and the replica may move back. An offline directory names its copies again when
-    /// it returns.
+    /// A deletion would be final, and the replica may move back. An offline directory names its copies again
+    /// when it returns.
     async fn clear(&self, (group, number): (GroupId, usize)) {
         let (dirs, empty) = (self.broker.dirs(), vec![bare_snapshot(group, Default::default())]);
         let dir = dirs.get(number);

@@ -67,7 +67,7 @@ async fn await_response(dir: &Arc<LogDir>) -> Contents {
         }
         let read = Arc::clone(dir);
         let outcome = dir.env.spawn_blocking(move || read_contents(&read)).await;
-        match outcome.map_err(io::Error::other).flatten() {
+        match outcome.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(contents) => return contents,
             Err(error) => warn!(path = %dir.path.display(), %error, "a log directory can't return yet"),
         }

@@ -107,7 +107,8 @@ impl Recovery {
     }
 }
 
-/// Corruption here, or the offline directory of the other one of two replicas, keeps any election from succeeding.
+/// Corruption here, or the offline directory of the other one of two replicas, keeps any election from
+/// succeeding.
 async fn attend_to_disks(
     broker: &Broker,
     request: &RecoverRequest,

@@ -37,7 +37,7 @@ impl LateDir {
             match late.open(&env).await {
                 // The thread that the start has left behind still has a lock.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    tokio::time::sleep(RETRY_PAUSE).await
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 outcome => break outcome,
             }

@@ -45,7 +45,8 @@ pub(crate) struct Repaired {
     pub(crate) left: Range<i64>,
     /// The damaged offsets, each with the node that has their records.
     pub(crate) damaged: Vec<(Range<i64>, Option<i32>)>,
-    /// The first offsets of the transactions that are aborted, because their markers may be among the damaged ones.
+    /// The first offsets of the transactions that are aborted, because their markers may be among the damaged
+    /// ones.
     #[serde(default)]
     pub(crate) aborted: Vec<i64>,
 }

@@ -119,7 +119,7 @@ impl Partition {
             .inspect(|header| has_transactions |= header.is_transactional())
             .inspect(|header| {
                 if header.record_count == 0 {
-                    self.producers.note_loss(header.base_offset)
+                    self.producers.note_loss(header.base_offset);
                 }
             })
             .filter_map(|header| ProducerBatch::from_header(&header, header.base_offset))

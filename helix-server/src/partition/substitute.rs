@@ -1,7 +1,7 @@
 //! The entries that take the place of corrupt ones which no replica has. Pure.
 //!
-//! A substitute keeps the markers of transactions. Empty batches cover its other offsets, so consumers pass them
-//! like a gap that compaction has left.
+//! A substitute keeps the markers of transactions. Empty batches cover its other offsets, so consumers pass
+//! them like a gap that compaction has left.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,18 +25,18 @@ pub(crate) fn offsets_of(entries: &[Record]) -> Range<i64> {
 
 /// Completes a record of [`helix_wal::Wal::outline_damage`].
 pub(crate) fn from_outline(
-    outline: Record,
+    outline: &Record,
     markers: &BTreeMap<i64, Marker>,
     numbering: EpochNumbering,
     now_ms: i64,
 ) -> Record {
     let (mut left, epoch) =
-        (offsets_of(std::slice::from_ref(&outline)), numbering.epoch_of(outline.term.to_raft()));
+        (offsets_of(std::slice::from_ref(outline)), numbering.epoch_of(outline.term.to_raft()));
     if left.is_empty() {
         return Record {
             kind: RecordKind::Entry { tag: EntryTag::NoOp.as_u8() },
             payload: Payload::empty(),
-            ..outline
+            ..*outline
         };
     }
     let mut chunks = Vec::new();
@@ -51,7 +51,7 @@ pub(crate) fn from_outline(
         kind: RecordKind::Entry { tag: EntryTag::Data.as_u8() },
         max_timestamp_ms: without_timestamps(written_ms),
         payload: Payload::from_chunks(chunks),
-        ..outline
+        ..*outline
     }
 }
 

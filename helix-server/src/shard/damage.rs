@@ -77,7 +77,8 @@ impl Shard {
         group != METADATA_GROUP && leader.is_none_or(|it| it == self.context.me || !self.peers.is_present(it))
     }
 
-    /// Whether a damaged log has this replica as its only voter, but may have lost the entries that added others.
+    /// Whether a damaged log has this replica as its only voter, but may have lost the entries that added
+    /// others.
     pub(super) fn may_have_gained_voters(&self, group: GroupId) -> bool {
         let is_sole =
             |members: Membership| members.is_sole_voter(self.context.me) && members.lone_voter().is_none();

@@ -51,7 +51,8 @@ impl DivergedFile {
         Self { replica, directory, free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes }
     }
 
-    /// Like [`Self::write`], if a takeover since the end of the log may have been forced. `last` is the newest one.
+    /// Like [`Self::write`], if a takeover since the end of the log may have been forced. `last` is the
+    /// newest one.
     pub(crate) fn write_if_given_up(&self, last: Option<Takeover>) -> bool {
         let Some(last) = last else { return true };
         let Some(log) = self.replica.wal.bounds(self.replica.group.to_wal()) else { return true };

@@ -75,8 +75,8 @@ impl Shard {
         count
     }
 
-    /// If no follower keeps up, the cause may be this node's link. A single follower proves less, so it counts only
-    /// in a pair, if it is healthy and lags far.
+    /// If no follower keeps up, the cause may be this node's link. A single follower proves less, so it
+    /// counts only in a pair, if it is healthy and lags far.
     pub(super) fn note_replication_wait(&mut self, group: GroupId, status: &Status) {
         let Some(quickest) = voting_followers(status).min_by_key(|it| it.lagging_ticks) else { return };
         let holds_up_pair = status.membership.voters.len() == 2

@@ -14,8 +14,8 @@ use crate::log_limit::LogLimit;
 /// The election timeouts for which a partner must be reachable again, so that a flapping link stops no
 /// writes. A pair also waits this long for a partner whose node shows no fault.
 const STEADY_TIMEOUTS: u64 = 10;
-/// The least election timeouts for which a partner may be slow. A leader finds out sooner if its own link is the
-/// cause, and then the partner continues.
+/// The least election timeouts for which a partner may be slow. A leader finds out sooner if its own link is
+/// the cause, and then the partner continues.
 const SLOW_TIMEOUTS: u64 = 40;
 
 /// What the connections have reported, by disk.

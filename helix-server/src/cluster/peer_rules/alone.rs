@@ -30,7 +30,8 @@ impl PeerSnapshot {
         serves_alone(self.replica_fitness(self.me, group))
     }
 
-    /// Whether this replica should let its partner ask for the metadata's vote first. After a cut link both ask.
+    /// Whether this replica should let its partner ask for the metadata's vote first. After a cut link both
+    /// ask.
     pub(crate) fn yields_to_partner(&self, group: GroupId) -> bool {
         holds_up(self.replica_fitness(self.me, group))
     }

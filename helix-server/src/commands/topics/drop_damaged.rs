@@ -107,13 +107,13 @@ impl DropDamagedArgs {
 
 fn add_rows(table: &mut Table, partition: i32, repaired: &Repaired, verb: &str) {
     let mut add = |first: i64, last: i64, text: String| {
-        table.row([partition.into(), first.into(), last.into(), text.into()])
+        table.row([partition.into(), first.into(), last.into(), text.into()]);
     };
     for (offsets, node) in &repaired.damaged {
         match node {
             Some(node) => add(offsets.start, offsets.end - 1, format!("{verb}copied from node {node}")),
             None if offsets.is_empty() => {
-                add(offsets.start, offsets.start, format!("kept; internal entry before it {verb}dropped"))
+                add(offsets.start, offsets.start, format!("kept; internal entry before it {verb}dropped"));
             }
             None => add(offsets.start, offsets.end - 1, format!("{verb}dropped")),
         }

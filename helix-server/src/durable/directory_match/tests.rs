@@ -24,7 +24,8 @@ fn own(id: u32, mark: u64) -> Found {
     Found::Secondary(label(id, mark))
 }
 
-/// The node had directory 1 at /1 and directory 2 at /2. Only the first has a replica. It has given up directory 3.
+/// The node had directory 1 at /1 and directory 2 at /2. Only the first has a replica. It has given up
+/// directory 3.
 fn known() -> Known {
     let secondary =
         [1, 2].map(|id| (DirId(id), Listed { path: format!("/{id}"), mark: 5, ..Listed::default() })).into();

@@ -24,7 +24,8 @@ use crate::partition::view::PartitionView;
 use crate::shard::checkpoint::GroupCheckpoint;
 
 const PART: ReadLimit = ReadLimit { max_bytes: 4 << 20, max_records: 4096 };
-/// A request of `topics drop-damaged` searches for about this long, so that it ends before the client's timeout.
+/// A request of `topics drop-damaged` searches for about this long, so that it ends before the client's
+/// timeout.
 const REQUEST_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Error)]
@@ -72,7 +73,8 @@ impl LostEntries<'_> {
         self.search(first.await?, offsets, Some(until)).await
     }
 
-    /// Repairs what other nodes have of the damage from this entry on. Returns the first range that stays damaged.
+    /// Repairs what other nodes have of the damage from this entry on. Returns the first range that stays
+    /// damaged.
     pub(crate) async fn first_lost(&self, from: LogIndex) -> Result<Option<DamagedRange>, DropError> {
         let group = self.group.to_wal();
         let find = || self.on_wal(move |wal| Ok(wal.find_damage(group, from)?));
@@ -126,17 +128,21 @@ impl LostEntries<'_> {
         let (&Self { group, numbering, is_dry_run, .. }, view) = (self, self.view.clone());
         let env = self.repairs.inner.parts.env.clone();
         let replacing = self.on_wal(move |wal| {
-  let outlines = wal.outline_damage(range)?;
-  let (offsets, markers) = (substitute::offsets_of(&outlines), lost_markers::find(wal, &outlines, transactions(wal, group, view.as_deref())?)?);
-  if !is_dry_run {
-   let complete = |outline| substitute::from_outline(outline, &markers.by_offset, numbering, env.stamp_ms());
-   let substitutes = Vec::from_iter(outlines.into_iter().map(complete));
-   env.show_substitutes(group, &substitutes);
-   wal.replace_damaged(&substitutes)?;
-   warn!(%group, ?offsets, aborted = ?markers.presumed_aborts, "an operator has dropped damaged records");
-  }
-  Ok((offsets, markers.presumed_aborts))
- });
+            let outlines = wal.outline_damage(range)?;
+            let offsets = substitute::offsets_of(&outlines);
+            let markers = lost_markers::find(wal, &outlines, transactions(wal, group, view.as_deref())?)?;
+            if !is_dry_run {
+                let complete = |outline| {
+                    substitute::from_outline(outline, &markers.by_offset, numbering, env.stamp_ms())
+                };
+                let substitutes = Vec::from_iter(outlines.iter().map(complete));
+                env.show_substitutes(group, &substitutes);
+                wal.replace_damaged(&substitutes)?;
+                let aborted = &markers.presumed_aborts;
+                warn!(%group, ?offsets, ?aborted, "an operator has dropped damaged records");
+            }
+            Ok((offsets, markers.presumed_aborts))
+        });
         let (offsets, aborted) = replacing.await?;
         found.damaged.push((offsets, None));
         found.aborted.extend(aborted);

@@ -1,4 +1,5 @@
-//! Faults that meet a partition while it depends on one replica, or a cluster that has a sick or corrupt node already.
+//! Faults that meet a partition while it depends on one replica, or a cluster that has a sick or corrupt node
+//! already.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -74,8 +75,8 @@ impl Faults {
         self.in_ms(2000, Later::Start(stopped));
     }
 
-    /// A machine that has lost unsynced data needs the others. In schedules that may lose data anyway, a loss by
-    /// damage would go unnoticed.
+    /// A machine that has lost unsynced data needs the others. In schedules that may lose data anyway, a loss
+    /// by damage would go unnoticed.
     pub(super) fn may_damage(&mut self, world: &World, place: Place) -> bool {
         self.forget_replaced_disk(world);
         let loses_power = self.later.iter().any(|(_, later)| matches!(later, Later::LosePower(_)));

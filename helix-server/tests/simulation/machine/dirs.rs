@@ -115,7 +115,7 @@ impl Machine {
         }
     }
 
-    /// The operator makes do with whatever is mounted there.
+    /// The operator makes do with the copy that is mounted there.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn accept_dir(&self, number: usize) {
         self.witness.disk_damaged(self.place());

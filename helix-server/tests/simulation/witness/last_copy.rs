@@ -18,7 +18,8 @@ const KNOWN_AFTER: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(super) struct LastCopies {
-    /// Since when each node has reported that it can't read its disk, and a pair that has shrunk to it meanwhile.
+    /// Since when each node has reported that it can't read its disk, and a pair that has shrunk to it
+    /// meanwhile.
     unreadable: BTreeMap<Place, (Instant, Option<GroupId>)>,
     /// The first bytes of each committed entry with records.
     headers: BTreeMap<(GroupId, Index), Bytes>,
@@ -53,8 +54,8 @@ impl Witness {
         self.inner.lock().committed.note_loss(group, offset);
     }
 
-    /// Chooses an entry of an only voter, often the last one that the `stopped` node has too. Returns its node and
-    /// its first bytes.
+    /// Chooses an entry of an only voter, often the last one that the `stopped` node has too. Returns its
+    /// node and its first bytes.
     pub(crate) fn recent_record(&self, stopped: Place, random: &mut SmallRng) -> Option<(Place, Bytes)> {
         let (inner, is_shared) = (&mut *self.inner.lock(), random.random_bool(0.7));
         let only = inner
