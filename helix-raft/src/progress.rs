@@ -20,6 +20,8 @@ const CAUGHT_UP_TICKS: u32 = 2;
 /// The longest round of a follower that keeps pace, in election timeouts. A round takes up to two round trips,
 /// and each of those is shorter than a timeout.
 const LONGEST_ROUND_TIMEOUTS: u32 = 2;
+/// A distant follower gets up to four times as long for a response.
+const MAX_TIMEOUT_DOUBLINGS: u8 = 2;
 
 /// Measures the lag of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +115,10 @@ pub(crate) struct Progress {
     pub(crate) commit_known: Index,
     /// Ticks without a response while one is due.
     pub(crate) silent_ticks: u32,
+    /// The last message before a timeout. A response to it shows that it was only late.
+    timed_out_seq: Option<u64>,
+    /// Each needless timeout doubles the next one, until the follower has caught up.
+    pub(crate) timeout_doublings: u8,
     pub(crate) lag: Lag,
     /// The follower's log may lack acknowledged entries, so its responses do not count.
     pub(crate) recovering: bool,
@@ -140,6 +146,8 @@ impl Progress {
             commit_sent: Index::ZERO,
             commit_known: Index::ZERO,
             silent_ticks: 0,
+            timed_out_seq: None,
+            timeout_doublings: 0,
             lag: Lag::UNKNOWN,
             recovering: false,
             verify_through: None,
@@ -190,6 +198,9 @@ impl Progress {
             self.silent_ticks = 0;
         }
         self.commit_seq = self.commit_seq.filter(|sent| *sent > seq);
+        if self.timed_out_seq.take().is_some_and(|sent| seq <= sent) {
+            self.timeout_doublings = (self.timeout_doublings + 1).min(MAX_TIMEOUT_DOUBLINGS);
+        }
     }
 
     /// Whether this response confirms the leader in a pending round.
@@ -259,7 +270,7 @@ impl Progress {
         match self.state {
             // A snapshot is created on demand and may be large.
             ProgressState::Snapshot => 4 * election_timeout_ticks + 1,
-            _ => election_timeout_ticks / 2 + 1,
+            _ => (election_timeout_ticks / 2 + 1) << self.timeout_doublings,
         }
     }
 
@@ -278,6 +289,12 @@ impl Progress {
                 !self.inflights.is_empty() || self.commit_seq.is_some() || self.owes_sync()
             }
         }
+    }
+
+    /// No response has come in time.
+    pub(crate) fn time_out(&mut self) {
+        self.timed_out_seq = Some(self.seq);
+        self.assume_lost();
     }
 
     /// Treats all messages in flight as lost.

@@ -165,7 +165,7 @@ impl<P: Payload> Group<P> {
                 progress.silent_ticks += 1;
                 if progress.silent_ticks >= progress.response_timeout_ticks(cx.config.election_timeout_ticks)
                 {
-                    progress.assume_lost();
+                    progress.time_out();
                 }
             }
         }

@@ -211,6 +211,9 @@ impl<P: Payload> Group<P> {
                 progress.commit_known = progress.commit_known.max(commit);
                 let advanced = progress.maybe_update(stored.min(received), synced.min(received));
                 progress.lag.update(progress.matched, last);
+                if progress.is_up_to_date(last, Index::ZERO) {
+                    progress.timeout_doublings = 0;
+                }
                 let found = match progress.state {
                     ProgressState::Probe => progress.probe_seq.is_some_and(|seq| response.seq >= seq),
                     ProgressState::Snapshot => received >= start,

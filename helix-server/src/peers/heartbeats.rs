@@ -42,6 +42,12 @@ impl HeartbeatService {
         Self { core, responses: watch::Sender::new(0), board, timing }
     }
 
+    /// Timeout for opening a connection, and again for the response to the hello. Distant nodes have a longer
+    /// election timeout.
+    pub(super) fn connect_timeout(&self) -> Duration {
+        self.timing.timeout.clamp(Duration::from_secs(1), Duration::from_secs(5))
+    }
+
     pub(super) fn add_peer(&self, now_ms: u64, replica: ReplicaId) {
         self.core.lock().add_peer(now_ms, replica);
     }

@@ -39,8 +39,6 @@ use crate::levels::Level;
 use crate::pieces::{self, Pieces};
 use crate::watch;
 
-/// Timeout for opening a connection, and again for the response to the hello.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much later than its node a proxy at the listed address may begin to listen.
 const LISTED_GRACE: Duration = Duration::from_millis(500);
 /// A connection that lasted this long is reopened at once when it breaks.
@@ -303,8 +301,8 @@ enum ConnectError {
     Unreachable(io::Error),
     #[error("no TLS connection: {0}; check helix.peer.security and the certificates of both nodes")]
     Encryption(io::Error),
-    #[error("no response within {}", millis(CONNECT_TIMEOUT))]
-    Timeout,
+    #[error("no response within {}", millis(*.0))]
+    Timeout(Duration),
     #[error(transparent)]
     Read(#[from] ReadFrameError),
     #[error(transparent)]
@@ -340,7 +338,7 @@ impl ConnectError {
             Self::Name(_)
             | Self::Unreachable(_)
             | Self::Encryption(_)
-            | Self::Timeout
+            | Self::Timeout(_)
             | Self::Read(_)
             | Self::Hello(_) => PeerState::Unreachable,
         }
@@ -527,7 +525,8 @@ async fn connect_to(
             let stream = encrypt(context, link, flow, address, stream).await?;
             shake_hands(context, link, flow, stream, format).await
         };
-        timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| ConnectError::Timeout)?
+        let limit = context.heartbeats.connect_timeout();
+        timeout(limit, greeting).await.map_err(|_| ConnectError::Timeout(limit))?
     };
     match connect_as(HelloFormat::Extensible).await {
         Err(ConnectError::Rejected(Refusal::OtherVersion)) if context.level() == Level::FIRST => {
@@ -543,7 +542,7 @@ async fn dial(context: &PeerContext, named: &Address) -> Result<PeerStream, Conn
     let addresses = named.look_up.addresses(|| platform.resolve(&named.text)).await;
     let mut failure = ConnectError::Name("it has no address".to_owned());
     for address in addresses.map_err(ConnectError::Name)? {
-        failure = match timeout(CONNECT_TIMEOUT, platform.dial(&address)).await {
+        failure = match timeout(context.heartbeats.connect_timeout(), platform.dial(&address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => ConnectError::Refused,
             Ok(Err(error)) => ConnectError::Unreachable(error),

@@ -1,12 +1,14 @@
 //! Pairs that meet a second fault. Sleeps and timeouts pass in simulated time.
 
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::compaction::MARKED;
 use super::disks::soon;
 use super::moves::{settle, stop};
 use super::pairs::{assert_whole, configure, pair, pair_in, writes, writes_within};
-use super::{SETTLED, block_on, readable, write_values};
+use super::{SETTLED, block_on, partition, readable, write_values};
+use crate::clients::producer;
 use crate::fleet::Fleet;
 use crate::network::Place;
 use crate::process::Sickness;
@@ -98,6 +100,47 @@ fn a_pair_whose_node_is_gone_gets_a_second_copy() {
         sleep(30 * SETTLED).await;
         world.machines[first].kill_process();
         assert_eq!(readable(&world, [MARKED]).await, [true]);
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+/// Sends a hundred records a second to a node, without waiting for them.
+fn keep_writing(world: &World, place: Place) -> JoinHandle<()> {
+    let nodes = world.nodes.clone();
+    tokio::spawn(async move {
+        while let Some(node) = nodes.connect(place) {
+            tokio::spawn(async move { producer::write_plain(&node, &partition()).await });
+            sleep(SETTLED / 100).await;
+        }
+    })
+}
+
+#[test]
+fn a_distant_replica_rejoins_under_load() {
+    for delay in [SETTLED / 10, SETTLED / 3] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            stop(&mut world.machines[second]).await;
+            let writer = keep_writing(&world, first);
+            sleep(2 * SETTLED).await;
+            world.network.slow_down(first, second, delay);
+            world.network.slow_down(second, first, delay);
+            world.machines[second].start();
+            assert!(soon(|| world.has_members(1).is_ok()).await, "{delay:?}");
+            writer.abort();
+            assert_whole(&world).await;
+        });
+    }
+}
+
+#[test]
+fn the_partner_continues_if_the_leader_has_a_slow_link() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        world.machines[first].set_sickness(Some(Sickness::SlowLink));
+        let writer = keep_writing(&world, first);
+        assert!(writes_within(&world, second, Sickness::SlowLink.limit()).await);
+        writer.abort();
         assert_eq!(world.witness.verdict(), None);
     });
 }
