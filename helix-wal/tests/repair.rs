@@ -495,7 +495,7 @@ fn substitutes_take_the_offsets_of_damaged_entries_durably() {
     for (damage, first) in damages.into_iter().flat_map(|it| [1, 20, ENTRIES - 2].map(|first| (it, first))) {
         let disk = log(false);
         (first..first + 2).for_each(|index| damage(&disk, 1, index));
-        let (wal, _) = open(&disk, false);
+        let (wal, _) = open(&disk, true);
         let range = wal.find_damage(GroupId(1), LogIndex(first)).unwrap()[0];
         let mut outlines = wal.outline_damage(range).unwrap();
         outlines.iter_mut().for_each(|it| it.payload = Payload::empty());

@@ -58,8 +58,15 @@ async fn give_up(broker: &Broker, lost: &LostEntries<'_>, damage: Damage) -> Res
         broker.parts.shards.send(group, ShardMessage::CutLog(group, index));
         return Ok(" (its log is cut at the corruption; later records go to a given-up file)".to_owned());
     }
+    let log = broker.dirs().of_group(group).wal.bounds(group.to_wal());
+    let is_at_end = dropped
+        .damaged
+        .last()
+        .zip(log)
+        .is_some_and(|((offsets, _), log)| offsets.end == log.next_offset.0 as i64);
     broker.parts.shards.repaired(group);
-    Ok(describe(&dropped))
+    Ok(describe(&dropped)
+        + if is_at_end { " (the log ends there: any later records are LOST too)" } else { "" })
 }
 
 const fn advice(damage: Damage) -> &'static str {

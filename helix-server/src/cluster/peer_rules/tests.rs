@@ -184,3 +184,9 @@ fn a_partner_that_stops_or_flaps_stays_out() {
     assert_eq!(all.map(|peers| peers.outlasts(GROUP, SECOND)), [false, false, true, false]);
     assert!(!both_stop.can_outlast_me(GROUP, SECOND));
 }
+
+#[test]
+fn a_slow_partner_rejoins_an_unreadable_leader_but_a_full_one_never_does() {
+    let cases = [[Unreadable, Slow], [Fit, Slow], [Unreadable, Full], [Full, Full]];
+    assert_eq!(cases.map(|nodes| snapshot(&nodes).may_rejoin(GROUP, SECOND)), [true, false, false, false]);
+}

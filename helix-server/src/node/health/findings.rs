@@ -83,7 +83,7 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
          lack them. Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up \
-         only those records. For a partition without a leader, run `helix-server recover`: \
+         their entries. For a partition without a leader, run `helix-server recover`: \
          see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );

@@ -1,5 +1,7 @@
 //! Transactions on a whole node.
 
+use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -317,4 +319,46 @@ async fn a_group_is_described_with_the_transaction_that_holds_its_offsets() {
     assert_eq!((holder("id").as_str(), holder("other").as_str()), (Some("id"), None));
     client.end(true).await.unwrap();
     until("the marker", async || holder("id").is_null().then_some(())).await;
+}
+
+/// Overwrites the key of the abort marker, which has its outcome, with this many bytes.
+fn damage_abort_marker(directory: &Path, count: usize) {
+    for path in std::fs::read_dir(directory.join("wal")).unwrap().map(|it| it.unwrap().path()) {
+        let mut bytes = Vec::new();
+        let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+        (&file).take(1 << 20).read_to_end(&mut bytes).unwrap();
+        if let Some(at) =
+            bytes.windows(15).position(|it| it.starts_with(&[8, 0, 0, 0, 0, 12]) && it[14] == b'h')
+        {
+            file.write_all_at(&vec![1; count], at as u64 + 4).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_stays_aborted_when_its_corrupt_marker_is_dropped() {
+    for damaged_bytes in [1, 20] {
+        let directory = tempfile::tempdir().unwrap();
+        let node = start(Level::NEWEST, directory.path());
+        let mut client = Client::new(&node, false).await;
+        for is_commit in [false, true] {
+            client.write().await.unwrap();
+            client.end(is_commit).await.unwrap();
+        }
+        client.read(4).await;
+        node.end().await;
+        damage_abort_marker(directory.path(), damaged_bytes);
+
+        let cluster = Cluster { node: start(Level::NEWEST, directory.path()) };
+        cluster.node.connect_to(TOPIC).await;
+        let dropped = cluster.run(&format!("topics drop-damaged {TOPIC} --json")).json();
+        assert_eq!(
+            dropped,
+            serde_json::json!([{ "partition": 0, "first_offset": 1, "last_offset": 1, "records": "dropped" }])
+        );
+        // Without the marker, a consumer would skip the committed record too.
+        let read = cluster.run(&format!("consume {TOPIC} --json")).json();
+        assert_eq!(read["offset"], 2);
+        cluster.node.end().await;
+    }
 }
