@@ -139,8 +139,8 @@ impl Reporter<'_> {
             _ if self.image.is_dead(node) && replicas == 0 => "healing is moving its replicas".to_owned(),
             _ if replicas == 0 => "it has nothing to heal".to_owned(),
             Ok(()) => format!(
-                "to heal, {replicas} replica(s) need a leader, a replication factor of three, and another node \
-                 that stays below 70 % full"
+                "to heal, {replicas} replica(s) need a leader, a replication factor of three (or two with \
+                 helix.isr.shrink.enable), and another node that stays below 70 % full"
             ),
             Err(restraint) => restraint.to_string(),
         })

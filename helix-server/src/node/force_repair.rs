@@ -97,5 +97,8 @@ fn describe(dropped: &Repaired) -> String {
         .aborted
         .iter()
         .map(|first| format!(" (the transaction from offset {first} is ABORTED: its outcome is unknown)"));
-    lost.chain(aborted).collect()
+    let in_doubt = dropped.in_doubt.iter().map(|first| {
+        format!(" (the transaction from offset {first} may have lost its marker: restart its producer)")
+    });
+    lost.chain(aborted).chain(in_doubt).collect()
 }

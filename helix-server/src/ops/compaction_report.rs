@@ -49,4 +49,7 @@ pub(crate) struct Repaired {
     /// ones.
     #[serde(default)]
     pub(crate) aborted: Vec<i64>,
+    /// The same for those that stay open.
+    #[serde(default)]
+    pub(crate) in_doubt: Vec<i64>,
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::batch::remains::Remains;
 use super::batch::{BatchHeader, Marker, Producer};
 use super::transactions::{SHORT_OFFSETS, TransactionTable};
 
@@ -17,6 +18,8 @@ pub(crate) struct Markers {
     pub(crate) by_offset: BTreeMap<i64, Marker>,
     /// The first offsets of the transactions that are aborted although their outcomes are unknown.
     pub(crate) presumed_aborts: Vec<i64>,
+    /// The same for those that stay open, because no offset is left for their markers.
+    pub(crate) in_doubt: Vec<i64>,
 }
 
 /// Follows the batches around the lost offsets.
@@ -78,19 +81,23 @@ impl MarkerSearch {
                 || aborted.any(|it| (it.first_offset..it.marker_offset).contains(&offset)))
     }
 
-    /// Known markers keep their offsets. There can't have been more markers than offsets, so further
-    /// transactions stay open.
-    pub(crate) fn finish(self) -> Markers {
-        let unknown = Vec::from_iter(self.ended.iter().chain(self.open.values()).copied());
+    /// Known markers keep their offsets. If the remains name any unreadable markers, they name all.
+    pub(crate) fn finish(self, remains: Remains) -> Markers {
+        let mut unknown = Vec::from_iter(self.ended.iter().chain(self.open.values()).copied());
+        unknown.retain(|it| remains.markers.values().all(|kept| kept.first_offset != it.first_offset));
+        let is_among = |id: i64, markers: &[Marker]| markers.iter().any(|it| it.producer.id == id);
+        if !remains.unreadable.is_empty() && remains.unreadable.iter().all(|id| is_among(*id, &unknown)) {
+            unknown.retain(|it| remains.unreadable.contains(&it.producer.id));
+        }
         let mut by_offset = self.known_markers();
-        by_offset.retain(|_, known| {
-            unknown.iter().all(|it| it.producer.id != known.producer.id) || !known.is_commit
-        });
+        by_offset.retain(|_, known| !(known.is_commit && is_among(known.producer.id, &unknown)));
+        by_offset.extend(remains.markers);
+        let mut presumed_aborts = Vec::from_iter(unknown.iter().filter_map(|it| it.first_offset));
         let presumed =
             Vec::from_iter(self.lost.filter(|offset| !by_offset.contains_key(offset)).zip(unknown));
-        let presumed_aborts = presumed.iter().filter_map(|(_, marker)| marker.first_offset).collect();
+        let in_doubt = presumed_aborts.split_off(presumed.len());
         by_offset.extend(presumed);
-        Markers { by_offset, presumed_aborts }
+        Markers { by_offset, presumed_aborts, in_doubt }
     }
 
     /// Of a producer's commits, only the last one needs its marker: a later marker ends the others too.
@@ -157,11 +164,23 @@ mod tests {
         let mut search = MarkerSearch::new(2..4, state.table().clone(), applied as i64);
         let _has_ended =
             log[search.start() as usize..2].iter().chain(&log[4..]).all(|batch| search.note(batch));
-        let Markers { by_offset, presumed_aborts } = search.finish();
+        let Markers { by_offset, presumed_aborts, .. } = search.finish(Remains::default());
         let words = by_offset
             .values()
             .map(|it| format!("{}{}", it.producer.id, if it.is_commit { 'c' } else { 'a' }));
         (Vec::from_iter(words).join(" "), presumed_aborts)
+    }
+
+    #[test]
+    fn the_header_of_an_unreadable_marker_tells_whose_it_is_or_the_others_are_named() {
+        for (unreadable, aborted, in_doubt) in
+            [(vec![2], 1, vec![]), (vec![], 0, vec![1]), (vec![7], 0, vec![1])]
+        {
+            let mut search = MarkerSearch::new(2..3, TransactionTable::default(), 0);
+            assert!(log("1r 2r").iter().all(|batch| search.note(batch)));
+            let found = search.finish(Remains { unreadable, ..Remains::default() });
+            assert_eq!((found.presumed_aborts, found.in_doubt), (vec![aborted], in_doubt));
+        }
     }
 
     #[test]

@@ -118,6 +118,9 @@ fn add_rows(table: &mut Table, partition: i32, repaired: &Repaired, verb: &str) 
             None => add(offsets.start, offsets.end - 1, format!("{verb}dropped")),
         }
     }
+    for &first in &repaired.in_doubt {
+        add(first, first, "kept, but its transaction may have been aborted".to_owned());
+    }
     for &first in &repaired.aborted {
         add(first, first, format!("whole transaction {verb}aborted: its outcome is unknown"));
     }

@@ -3,7 +3,7 @@
 use helix_wal::{GroupId, LogIndex, Offset, ReadError, ReadLimit, Record, Wal};
 
 use super::records::has_records;
-use crate::partition::batch::remains;
+use crate::partition::batch::remains::Remains;
 use crate::partition::lost_markers::{MarkerSearch, Markers};
 use crate::partition::slices;
 use crate::partition::substitute::offsets_of;
@@ -17,19 +17,18 @@ pub(crate) fn find(
     outlines: &[Record],
     (table, table_end): (TransactionTable, i64),
 ) -> Result<Markers, ReadError> {
-    let with_records = outlines.iter().filter(|it| it.offset_count > 0);
-    let stored: Option<Vec<_>> = with_records
-        .map(|it| remains::markers(&it.payload.to_bytes(), offsets_of(std::slice::from_ref(it))))
-        .collect();
-    if let Some(stored) = stored {
-        return Ok(Markers {
-            by_offset: stored.into_iter().flatten().collect(),
-            presumed_aborts: Vec::new(),
-        });
+    let (mut remains, mut has_all) = (Remains::default(), true);
+    for entry in outlines.iter().filter(|it| it.offset_count > 0) {
+        has_all &= remains.add(&entry.payload.to_bytes(), offsets_of(std::slice::from_ref(entry))).is_some();
+    }
+    if !has_all {
+        remains.unreadable.clear();
+    } else if remains.unreadable.is_empty() {
+        return Ok(Markers { by_offset: remains.markers, ..Markers::default() });
     }
     let mut search = MarkerSearch::new(offsets_of(outlines), table, table_end);
     scan(wal, outlines[0].group, &mut search)?;
-    Ok(search.finish())
+    Ok(search.finish(remains))
 }
 
 fn scan(wal: &Wal, group: GroupId, search: &mut MarkerSearch) -> Result<(), ReadError> {

@@ -70,7 +70,7 @@ impl SnapshotTransfers {
         if let Some((last, _)) = repair.damaged.last().filter(|_| !request.is_dry_run) {
             repair.rewrite(start..segment_end.unwrap_or(last.end)).await?;
         }
-        Ok(Repaired { left: next..end, damaged: repair.damaged, aborted: Vec::new() })
+        Ok(Repaired { left: next..end, damaged: repair.damaged, ..Repaired::default() })
     }
 }
 

@@ -141,11 +141,12 @@ impl LostEntries<'_> {
                 let aborted = &markers.presumed_aborts;
                 warn!(%group, ?offsets, ?aborted, "an operator has dropped damaged records");
             }
-            Ok((offsets, markers.presumed_aborts))
+            Ok((offsets, markers))
         });
-        let (offsets, aborted) = replacing.await?;
+        let (offsets, markers) = replacing.await?;
         found.damaged.push((offsets, None));
-        found.aborted.extend(aborted);
+        found.aborted.extend(markers.presumed_aborts);
+        found.in_doubt.extend(markers.in_doubt);
         self.repairs.inner.reported.notify_one();
         Ok(())
     }
