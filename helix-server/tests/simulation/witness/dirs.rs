@@ -18,6 +18,7 @@ impl Witness {
     /// A directory of the node may bring these logs back later.
     pub(crate) fn keep_former_logs(&self, place: Place) {
         let inner = &mut *self.inner.lock();
+        inner.former.extend(inner.replaced.extract_if(.., |((at, _), _)| *at == place));
         inner.former.extend(
             inner.replicas.iter().filter(|((at, _), _)| *at == place).map(|(key, it)| (*key, it.clone())),
         );

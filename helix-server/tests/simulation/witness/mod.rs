@@ -150,6 +150,8 @@ struct Inner {
     with_failed_dirs: BTreeSet<Place>,
     /// The replicas of nodes as they were when a directory was lost.
     former: Vec<((Place, GroupId), Replica)>,
+    /// Discarded logs, which a failed directory may still have.
+    replaced: Vec<((Place, GroupId), Replica)>,
     last_copies: last_copy::LastCopies,
     seen: Seen,
 }
@@ -211,6 +213,7 @@ impl Witness {
             failed: BTreeSet::new(),
             with_failed_dirs: BTreeSet::new(),
             former: Vec::new(),
+            replaced: Vec::new(),
             last_copies: Default::default(),
             seen: Seen::default(),
         };
@@ -498,6 +501,9 @@ impl Inner {
     /// The log is being deleted. Until that is durable, it may come back.
     fn on_log_discarded(&mut self, place: Place, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(&(place, group)) {
+            if self.with_failed_dirs.contains(&place) {
+                self.replaced.push(((place, group), replica.clone()));
+            }
             let before = replica.log.positions();
             replica.log.doubt();
             replica.opened = false;
