@@ -9,11 +9,11 @@ use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::kafka_variables;
 use super::note::Note;
+use super::primary_dir::OF_HELIX;
 
 /// A file in a data directory that began with such variables. Others keep the settings that they have had.
 pub(crate) const MARK: &str = "kafka-variables";
-/// Every node's directory has this file, and Kafka's have the next.
-pub(super) const OF_HELIX: &str = "state";
+/// Kafka's directories have this file.
 const OF_KAFKA: &str = "meta.properties";
 const USUAL_PLACES: [&str; 4] =
     ["/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];

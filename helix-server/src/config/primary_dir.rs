@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::kafka_volume::OF_HELIX;
-
 pub(super) const METADATA_LOG_DIR: &str = "metadata.log.dir";
+/// Every node's directory has this file.
+pub(super) const OF_HELIX: &str = "state";
 /// A secondary directory has these files.
 const OF_SECONDARY: [&str; 2] = ["directory", "owner"];
 /// A path that takes longer counts as blank. A start refuses a blank primary beside a path that hangs.
@@ -66,7 +66,7 @@ fn metadata_log_dir_chooses_only_among_blank_directories_of_a_node_without_a_pri
     let chosen =
         || [None, Some("/elsewhere"), Some(paths[0]), Some(&with_slash)].map(|wanted| choose(&paths, wanted));
     assert_eq!(chosen(), [0, 0, 0, 2]);
-    std::fs::write(made[0].path().join(crate::durable::layout::IDENTITY_FILE), "").unwrap();
+    std::fs::write(made[0].path().join("directory"), "").unwrap();
     assert_eq!(chosen(), [1, 1, 1, 2]);
     std::fs::write(made[1].path().join(OF_HELIX), "").unwrap();
     assert_eq!(chosen(), [1; 4]);

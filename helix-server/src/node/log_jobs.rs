@@ -6,7 +6,6 @@ use super::dir_watch;
 use super::late_dir::LateDir;
 use super::parts::Parts;
 use super::scrubber::Scrubber;
-use super::wal_opener::WalOpener;
 use crate::durable::secondary::Owner;
 use crate::env::{Job, Task};
 use crate::shard::compaction::holds::FindUnread;
@@ -36,7 +35,7 @@ impl LogJobs {
             );
         }
         for dir in dirs.offline().into_iter().filter(|dir| dir.hangs) {
-            let late = LateDir { opener: WalOpener::of(parts), dirs: Arc::clone(dirs), owner, dir };
+            let late = LateDir { opener: parts.wal_opener(), dirs: Arc::clone(dirs), owner, dir };
             tasks.push(env.start_job(Job::LogDirWatch, late.run(env.clone())));
         }
         tasks.push(env.start_restarting_job(Job::Repairer, self.repairs.clone(), Repairs::run));

@@ -11,6 +11,7 @@ use super::foreign_peers::ForeignPeers;
 use super::listeners::ListenError;
 use super::storage::OpenStorageError;
 use super::supervisor::NodeSupervisor;
+use super::wal_opener::WalOpener;
 use crate::cluster::NodeLiveness;
 use crate::cluster::health::Health;
 use crate::cluster::leaders::LeaderTable;
@@ -91,4 +92,14 @@ pub(super) struct Parts {
     pub(super) can_stop: CanStop,
     pub(super) recovery: Recovery,
     pub(super) denials: Arc<DenialLog>,
+}
+
+impl Parts {
+    pub(super) fn wal_opener(&self) -> WalOpener {
+        WalOpener {
+            config: Arc::clone(&self.config),
+            shards: self.shards.clone(),
+            partitions: Arc::clone(&self.partitions),
+        }
+    }
 }

@@ -165,7 +165,7 @@ fn open_wals(
     others: &mut Secondaries,
     state: &mut Starting,
 ) -> Result<Vec<Opened>, OpenStorageError> {
-    let opener = WalOpener::of(parts);
+    let opener = parts.wal_opener();
     let devices = Vec::from_iter(others.locked.iter().chain([primary]).filter_map(|it| it.device));
     let sharing = |one: &Locked| devices.iter().filter(|it| Some(**it) == one.device).count().max(1);
     let first =

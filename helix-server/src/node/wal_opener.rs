@@ -9,7 +9,6 @@ use helix_wal::{Offset, OpenError, Recovered, WalOptions};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::parts::Parts;
 use super::secondary_dirs::{Locked, absolute};
 use crate::config::ServerConfig;
 use crate::durable::inventory;
@@ -29,18 +28,10 @@ pub(super) type Opened = (LogDir, Recovered);
 pub(super) struct WalOpener {
     pub(super) config: Arc<ServerConfig>,
     pub(super) shards: Shards,
-    partitions: Arc<PartitionTable>,
+    pub(super) partitions: Arc<PartitionTable>,
 }
 
 impl WalOpener {
-    pub(super) fn of(parts: &Parts) -> Self {
-        Self {
-            config: Arc::clone(&parts.config),
-            shards: parts.shards.clone(),
-            partitions: Arc::clone(&parts.partitions),
-        }
-    }
-
     /// `sharing` is the number of directories on its file system.
     pub(super) fn open(
         &self,

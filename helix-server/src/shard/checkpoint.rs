@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::entry::ToWal;
 use crate::entry::{Command, EntryTag, NO_TIMESTAMP};
 use crate::partition::clean_section::CleanSection;
-use crate::shard::core::Shard;
 use crate::shard::entries::snapshot_record;
 use crate::shard::replica::Replica;
 use crate::versioned::{self, VersionedError};
@@ -87,33 +86,5 @@ pub(super) fn checkpoint_record(group: GroupId, replica: &Replica, checkpoint: &
         offset_count: 0,
         max_timestamp_ms: NO_TIMESTAMP,
         payload: Payload::from_chunks(vec![checkpoint.encode().into()]),
-    }
-}
-
-impl Shard {
-    /// The state of a group as of its last applied entry; `None` if its log does not reach that entry.
-    pub(super) fn checkpoint_of(&self, group: GroupId) -> Option<GroupCheckpoint> {
-        let replica = self.replicas.get(group)?;
-        let membership = self.raft.membership_at(group, replica.applied())?;
-        Some(GroupCheckpoint { membership, state: replica.machine.state() })
-    }
-
-    /// A snapshot of a group as of the entry at `index` and `term`, after which its log is to begin; `None`
-    /// if the state or configuration at that index is unknown.
-    ///
-    /// The state must not be that of a later entry, although that would save applying some of the log again.
-    /// The disk could keep the snapshot and lose the later entries. After an unclean recovery put others in
-    /// their place, the state would belong to a log that never existed.
-    pub(super) fn snapshot_at(
-        &self,
-        group: GroupId,
-        index: Index,
-        term: Term,
-        next_offset: Offset,
-    ) -> Option<Snapshot<Command>> {
-        let replica = self.replicas.get(group)?;
-        let membership = self.raft.membership_at(group, index)?;
-        let state = replica.machine.state_as_of(index, term, next_offset)?;
-        Some(GroupCheckpoint { membership, state }.into_snapshot(index, term, next_offset))
     }
 }

@@ -4,6 +4,7 @@
 //! shard touches the group, so no locks are needed.
 
 mod admission;
+mod applied_state;
 mod arbitration;
 mod channel;
 mod checkpoint;
