@@ -255,6 +255,12 @@ impl GroupLog {
         holes
     }
 
+    /// The LSN of the last entry, or of the snapshot if that is newer.
+    pub(crate) fn newest_lsn(&self) -> Lsn {
+        let of_entries = self.ranges.back().map(|range| range.run.last_lsn);
+        of_entries.max(self.snapshot.map(|snapshot| snapshot.meta.lsn)).unwrap_or_default()
+    }
+
     /// Replaces entries by those of `patch`: in holes that `fits_hole` accepts, and in ranges for which
     /// `is_same` accepts the first and last index in question. Never extends the log.
     pub(crate) fn patch(

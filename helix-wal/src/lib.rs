@@ -14,7 +14,7 @@
 //! - reads: `reader`, `search` and `damage`, through `segment_reader` and `cache`;
 //! - opening a log: `recovery`;
 //! - disk space: `reclaim`;
-//! - finding and replacing damaged entries: `scrub` and `repair`;
+//! - finding and replacing damaged entries: `scrub`, `lost_ends` and `repair`;
 //! - files written beside the writer: `import` and `scratch`;
 //! - file system access: [`disk`] alone.
 //!
@@ -66,6 +66,7 @@ mod housekeeper;
 mod import;
 pub mod inspect;
 mod inventory;
+mod lost_ends;
 mod options;
 mod paging;
 mod payload;

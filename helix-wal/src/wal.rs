@@ -1,5 +1,6 @@
 //! The public handle: opens a log, runs its threads, and forwards calls.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -18,6 +19,7 @@ use crate::error::{
 use crate::housekeeper::{self, Housekeeper};
 use crate::import::Import;
 use crate::inventory::Inventory;
+use crate::lost_ends;
 use crate::options::{SpaceClass, WalOptions, WalTask};
 use crate::read_ahead::{self, ComingRead, ReadPlan};
 use crate::reader::{self, ReadLimit};
@@ -521,6 +523,13 @@ impl Wal {
     /// none up.
     pub fn find_unreadable(&self, group: GroupId, from: LogIndex) -> Result<Vec<DamagedRange>, ReadError> {
         repair::find(self.shared(), group, from, Counting::Unreadable)
+    }
+
+    /// Narrows [`Recovered::possibly_truncated`] to the groups whose newest entries the damage can have held.
+    /// `None` if it is known to have taken the end of no log, nor a whole one. Call it before the first append.
+    /// Blocks on the disk if there is damage of unknown scope.
+    pub fn lost_ends(&self, recovered: &Recovered) -> std::io::Result<Option<BTreeSet<GroupId>>> {
+        lost_ends::find(self.shared(), recovered)
     }
 
     /// Replaces damaged entries by those of another replica. `entries` are consecutive entries of one group;

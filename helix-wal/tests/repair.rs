@@ -162,8 +162,7 @@ fn damage_payload(disk: &FaultyDisk, group: u64, index: u64) {
 
 /// Damages the header of a frame, so that its group is unknown.
 fn damage_header(disk: &FaultyDisk, group: u64, index: u64) {
-    let (name, position) = find(disk, &entry(group, index).payload.to_bytes());
-    assert!(disk.flip_bit(&name, position - 90, 4));
+    invert_header(disk, group, index, 6..8);
 }
 
 #[test]
@@ -510,5 +509,42 @@ fn substitutes_take_the_offsets_of_damaged_entries_durably() {
         assert!(read.windows(2).all(|it| it[0].record.next_offset() == it[1].record.base_offset));
         let changed = read.iter().filter(|it| it.record != entry(1, it.record.index.0));
         assert_eq!(Vec::from_iter(changed.map(|it| it.record.index.0)), [first, first + 1]);
+    }
+}
+
+/// Inverts these bytes of the frame header of an entry.
+fn invert_header(disk: &FaultyDisk, group: u64, index: u64, bytes: std::ops::Range<u64>) {
+    let (name, payload) = find(disk, &entry(group, index).payload.to_bytes());
+    bytes.for_each(|at| (0..8).for_each(|bit| assert!(disk.flip_bit(&name, payload - 96 + at, bit))));
+}
+
+#[test]
+fn one_wrong_byte_in_a_header_of_an_unsealed_segment_is_corrected() {
+    for at in 0..96 {
+        let disk = log(false);
+        invert_header(&disk, 1 + at % GROUPS, ENTRIES, at..at + 1);
+        let (wal, recovered) = open(&disk, true);
+        assert_eq!((&recovered.damage[..], wal.lost_ends(&recovered).unwrap()), (&[][..], None), "{at}");
+        assert_eq!(census(&wal, &recovered), Census { whole: GROUPS * ENTRIES - TRIMMED, damaged: vec![] });
+    }
+}
+
+#[test]
+fn only_a_log_that_ends_before_an_unexplained_gap_may_have_lost_its_end() {
+    for (damaged, expected) in [
+        (&[(1, ENTRIES - 1)][..], None),
+        (&[(1, ENTRIES - 1), (2, ENTRIES - 1), (1, ENTRIES - 3)], None),
+        (&[(1, ENTRIES)], Some(&[1][..])),
+        (&[(2, ENTRIES)], Some(&[1, 2])),
+        (&[(3, ENTRIES - 1), (1, ENTRIES)], Some(&[1])),
+    ] {
+        let disk = log(false);
+        damaged.iter().for_each(|(group, index)| invert_header(&disk, *group, *index, 0..96));
+        let expected = expected.map(|groups| groups.iter().copied().map(GroupId).collect());
+        for _ in 0..2 {
+            let (wal, recovered) = open(&disk, true);
+            assert_eq!(wal.lost_ends(&recovered).unwrap(), expected, "{damaged:?}");
+            wal.close().unwrap();
+        }
     }
 }

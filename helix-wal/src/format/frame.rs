@@ -178,6 +178,28 @@ impl FrameHeader {
         header.is_credible().then_some(header)
     }
 
+    /// The header with this LSN that differs from the stored one in one byte. Its checksum proves it.
+    pub(crate) fn correct(
+        stored: &[u8; FRAME_HEADER_BYTES],
+        seed: &FrameSeed,
+        position: u64,
+        lsn: Lsn,
+    ) -> Option<Self> {
+        let wrong_in_lsn = (read_u64(stored, 64) ^ lsn.0).to_le_bytes().into_iter().filter(|bits| *bits != 0);
+        // This spares the search at the end of every segment.
+        if wrong_in_lsn.count() + usize::from(stored[15] != FRAME_MARK) > 1 {
+            return None;
+        }
+        let mut changes = (0..FRAME_HEADER_BYTES).flat_map(|at| (1..=u8::MAX).map(move |bits| (at, bits)));
+        changes.find_map(|(at, bits)| {
+            let mut changed = *stored;
+            changed[at] ^= bits;
+            // Recovery writes the header back, so bytes that `decode` ignores must be right too.
+            Self::decode(&changed, seed, position)
+                .filter(|it| it.lsn == lsn && it.encode(seed, position) == changed)
+        })
+    }
+
     fn is_credible(&self) -> bool {
         let Self { index, term, prev_term, base_offset, lsn, synced_lsn, floor_lsn, .. } = self;
         are_quantities(&[index.0, term.0, prev_term.0, base_offset.0, lsn.0, synced_lsn.0, floor_lsn.0])
@@ -251,6 +273,15 @@ mod tests {
             let mut bytes = header.encode(&seed, 64);
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert_eq!(FrameHeader::decode(&bytes, &seed, 64), None);
+        }
+
+        #[test]
+        fn one_wrong_byte_is_corrected(header in headers(), at in 0..FRAME_HEADER_BYTES, bits in 1..=u8::MAX) {
+            let seed = FrameSeed::new(SegmentId(1));
+            let mut bytes = header.encode(&seed, 64);
+            bytes[at] ^= bits;
+            prop_assert_eq!(FrameHeader::correct(&bytes, &seed, 64, header.lsn), Some(header));
+            prop_assert_eq!(FrameHeader::correct(&bytes, &seed, 64, Lsn(header.lsn.0 ^ 0x0101)), None);
         }
 
         #[test]

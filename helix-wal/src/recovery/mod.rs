@@ -7,6 +7,7 @@
 mod by_group;
 pub(crate) mod classify;
 mod indexing;
+mod mend;
 pub(crate) mod resolve;
 pub(crate) mod scan;
 
@@ -19,7 +20,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::disk::{Disk, DiskFile, DiskLock, is_out_of_space};
-use crate::entry_index::{EntryIndex, GroupLog, SealedContents, SegmentContents, SegmentEntry, StateRef};
+use crate::entry_index::{EntryIndex, SealedContents, SegmentContents, SegmentEntry, StateRef};
 use crate::error::OpenError;
 use crate::format::footer::{Directory, Footer, load_entries};
 use crate::format::meta::{DamageOf, EntryMeta, RunSummary};
@@ -87,7 +88,7 @@ struct FoundLog {
     last_lsn: Lsn,
 }
 
-/// Changes the content of no segment. `None` if the catalog does not fit them.
+/// Changes no record. `None` if the catalog does not fit them.
 fn read_log(
     disk: &dyn Disk,
     options: &WalOptions,
@@ -209,9 +210,14 @@ fn load(segment: Arc<Segment>, trust_unsynced: bool) -> io::Result<LoadedSegment
             // Prepared but not written. With an intact page cache, no frame can follow a zero header.
             LoadedContents::Scanned(Scan::nothing(file_bytes))
         }
-        None => LoadedContents::Scanned(scan(&segment)?),
+        None => LoadedContents::Scanned(scan_and_mend(&segment)?),
     };
     Ok(LoadedSegment { segment, header, file_bytes, contents, groups: None, is_durable: false })
+}
+
+fn scan_and_mend(segment: &Segment) -> io::Result<Scan> {
+    let found = scan(segment)?;
+    if mend::mend_headers(segment, &found)? { scan(segment) } else { Ok(found) }
 }
 
 impl LoadedSegment {
@@ -394,11 +400,7 @@ fn possibly_truncated(loaded: &BTreeMap<SegmentId, LoadedSegment>, index: &Entry
         .filter(|(id, one)| **id > damaged && one.valid_header().is_none_or(|header| !header.rewritten));
     // The lost records are older than all records of later segments.
     let lost_before = later.filter_map(|(_, one)| one.min_lsn()).min().unwrap_or(Lsn(u64::MAX));
-    let newest = |log: &GroupLog| {
-        let of_entries = log.ranges.back().map(|range| range.run.last_lsn);
-        of_entries.max(log.snapshot.map(|snapshot| snapshot.meta.lsn)).unwrap_or_default()
-    };
-    let groups = index.groups.iter().filter(|(_, log)| newest(log) < lost_before);
+    let groups = index.groups.iter().filter(|(_, log)| log.newest_lsn() < lost_before);
     let mut groups: Vec<GroupId> = groups.map(|(group, _)| *group).collect();
     groups.sort_unstable();
     groups
