@@ -2,12 +2,13 @@
 //! healing and everything that operators see read them here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use helix_raft::{GroupId, ReplicaId};
+use helix_raft::{GroupId, ReplicaId, planted};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::stores::Stores;
@@ -145,13 +146,18 @@ pub(crate) struct Health {
     stalls: watch::Sender<Stalls>,
     /// The longest wait for followers that the shards have noted since the last check.
     replication_wait_ms: AtomicU32,
+    /// The followers of pairs that have lagged far since the last probe of this node's link.
+    lagging_partners: Mutex<BTreeSet<ReplicaId>>,
+    /// Whether that probe was slow too.
+    is_own_link_slow: AtomicBool,
     is_stray: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl Default for Health {
     fn default() -> Self {
-        let (view, replication_wait_ms, is_stray) = Default::default();
-        Self { view, stalls: watch::Sender::new(Stalls::default()), replication_wait_ms, is_stray }
+        let (view, replication_wait_ms, lagging_partners, is_own_link_slow, is_stray) = Default::default();
+        let stalls = watch::Sender::new(Stalls::default());
+        Self { view, stalls, replication_wait_ms, lagging_partners, is_own_link_slow, is_stray }
     }
 }
 
@@ -193,6 +199,22 @@ impl Health {
 
     pub(crate) fn take_replication_wait_ms(&self) -> u32 {
         self.replication_wait_ms.swap(0, Ordering::Relaxed)
+    }
+
+    /// The only follower of a group is this far behind. That counts against this node only if a probe agrees.
+    pub(crate) fn note_partner_wait(&self, partner: ReplicaId, wait_ms: u32) {
+        self.lagging_partners.lock().insert(partner);
+        if self.is_own_link_slow.load(Ordering::Relaxed) {
+            self.note_replication_wait(wait_ms);
+        }
+    }
+
+    pub(crate) fn take_lagging_partners(&self) -> BTreeSet<ReplicaId> {
+        std::mem::take(&mut self.lagging_partners.lock())
+    }
+
+    pub(crate) fn set_own_link_slow(&self, is_slow: bool) {
+        self.is_own_link_slow.store(is_slow || planted("leader-is-blamed"), Ordering::Relaxed);
     }
 
     /// Whether this node has founded a cluster of its own by mistake.

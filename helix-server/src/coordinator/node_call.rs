@@ -82,6 +82,8 @@ pub(crate) enum NodeCall {
     Archived(String, BTreeSet<String>, Returns<Vec<ArchivedRun>>),
     /// Asks for what only the node knows of its users and ports.
     Access(Returns<NodeAccess>),
+    /// Carries bytes without a meaning, so that the caller learns how long they take.
+    Probe(String, Returns<()>),
 }
 
 /// What a node asks another one for the console.
@@ -125,6 +127,7 @@ impl NodeCall {
             | Self::Access(_)
             | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
             Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
+            Self::Probe(..) => Protocol::PROBES,
         }
     }
 }
@@ -223,6 +226,10 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn access(self) -> Option<NodeAccess> {
         self.ask(NodeCall::Access).await
+    }
+
+    pub(crate) async fn probe(self, bytes: usize, limit: Duration) -> Option<()> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Probe(" ".repeat(bytes), it)).await
     }
 
     pub(crate) async fn records_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, i64)>> {

@@ -81,6 +81,7 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             returns.encode(&services.shares.archived.of(&group, &topics))
         }
         NodeCall::Access(returns) => returns.encode(&access_warnings::here(services)),
+        NodeCall::Probe(_, returns) => returns.encode(&()),
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into_bytes().into())

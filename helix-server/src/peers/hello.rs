@@ -44,8 +44,10 @@ impl Protocol {
     pub const LOG_DIRS: Self = Self(14);
     /// Adds sizes in object storage, and requests about settings and deletions in the name of users.
     pub const ADMINISTRATION: Self = Self(15);
+    /// Adds probes of the speed of a link.
+    pub const PROBES: Self = Self(16);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::ADMINISTRATION;
+    pub const NEWEST: Self = Self::PROBES;
 }
 
 /// The format of a hello and of its response.

@@ -84,11 +84,11 @@ impl Shard {
         if holds_up_pair {
             self.note_lagging_partner(quickest.replica);
         }
-        if voting_followers(status).count() > 1
-            || (holds_up_pair && self.peers.is_well(group, quickest.replica))
-        {
-            let wait_ms = quickest.lagging_ticks.saturating_mul(TICK.as_millis() as u32);
+        let wait_ms = quickest.lagging_ticks.saturating_mul(TICK.as_millis() as u32);
+        if voting_followers(status).count() > 1 {
             self.context.cluster.health().note_replication_wait(wait_ms);
+        } else if holds_up_pair && self.peers.is_well(group, quickest.replica) {
+            self.context.cluster.health().note_partner_wait(quickest.replica, wait_ms);
         }
     }
 }

@@ -533,6 +533,7 @@ impl Faults {
                     }
                 }
             }
+            Fault::SlowLink if self.random.random_ratio(1, 4) => network.throttle_inbound(place),
             Fault::SlowLink => {
                 let by = Duration::from_millis(self.random.random_range(10..600));
                 network.slow_down(place, other, by);

@@ -61,6 +61,8 @@ struct State {
     slow: BTreeMap<(Place, Place), Duration>,
     /// Nodes that send records at a byte per millisecond.
     throttled: BTreeSet<Place>,
+    /// Nodes that receive records at that rate.
+    throttled_inbound: BTreeSet<Place>,
     pipes: Vec<Weak<Mutex<Pipe>>>,
     delivered: u64,
     /// Connections made so far.
@@ -150,6 +152,7 @@ impl Network {
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
             throttled: BTreeSet::new(),
+            throttled_inbound: BTreeSet::new(),
             pipes: Vec::new(),
             delivered: 0,
             connections: 0,
@@ -194,12 +197,18 @@ impl Network {
         };
     }
 
+    /// Throttles the links to a node, until the network heals.
+    pub(crate) fn throttle_inbound(&self, place: Place) {
+        self.state.lock().throttled_inbound.insert(place);
+    }
+
     /// Removes all cuts and extra delays.
     pub(crate) fn heal(&self) {
         {
             let mut state = self.state.lock();
             state.cut.clear();
             state.slow.clear();
+            state.throttled_inbound.clear();
         }
         self.wake_all(|_| true);
         self.changed.notify_waiters();
@@ -383,8 +392,9 @@ impl State {
             return;
         }
         let due = pipe.last_due.map_or(now + delay, |last| last.max(now + delay));
-        let is_throttled =
-            self.throttled.contains(&pipe.from) && kind != Some(FrameKind::Control) && frame.len() > 500;
+        let is_throttled = (self.throttled.contains(&pipe.from) || self.throttled_inbound.contains(&pipe.to))
+            && kind != Some(FrameKind::Control)
+            && frame.len() > 500;
         // A real sender would block. Without a limit, the backlog would outlast the fault by hours.
         let due = if is_throttled {
             (due + Duration::from_millis(frame.len() as u64)).min(now + Duration::from_secs(20)).max(due)

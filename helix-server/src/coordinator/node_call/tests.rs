@@ -69,4 +69,5 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Usage(it))), [1, 7, 2]);
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Racks(it))), [1, 7, 3]);
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::WholeUsage(it))), [1, 7, 4]);
+    assert_eq!(bytes(|it| NodeCall::Probe(name(), it)), [1, 18, 1, b'a']);
 }

@@ -3,6 +3,7 @@
 
 mod dirs;
 mod findings;
+mod link_probe;
 mod reports;
 mod store;
 mod symptoms;
@@ -86,7 +87,8 @@ async fn run(sources: Arc<Sources>, knows_time: watch::Sender<bool>) {
             tokio::time::sleep(INTERVAL).await;
         }
     };
-    futures_util::future::join(reports::gather(&sources.broker, &received, &knows_time), checking).await;
+    let gathering = reports::gather(&sources.broker, &received, &knows_time);
+    futures_util::future::join3(gathering, link_probe::run(&sources.broker), checking).await;
 }
 
 /// Adds the jobs that have panicked to the last view. If the check itself panics each time, nothing else
