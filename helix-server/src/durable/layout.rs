@@ -4,6 +4,7 @@
 //! DIR/lock        locked by the running node
 //! DIR/state       the node's identity, how it stopped, which logs are suspect
 //! DIR/damaged     which of those logs may lack synced entries too
+//! DIR/lost-ends   the logs whose newest entries corruption may have destroyed
 //! DIR/votes       term and vote of every group
 //! DIR/wal/        the segments of the log
 //! DIR/inventory   which segments the log must have

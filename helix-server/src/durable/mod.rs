@@ -10,6 +10,7 @@ pub mod file_system;
 pub mod founded;
 pub mod inventory;
 pub mod layout;
+pub(crate) mod lost_ends;
 pub(crate) mod scrub_cursor;
 pub mod secondary;
 pub mod start;

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::controller::room::Room;
 use crate::durable::directories::DirId;
+use crate::durable::lost_ends::LostEnds;
 use crate::entry::ToWal;
 use crate::env::Env;
 use crate::ops::fatal::Fatal;
@@ -48,6 +49,7 @@ pub(crate) struct LogDir {
     pub(crate) env: Env,
     pub(crate) root: Arc<dyn Disk>,
     pub(crate) wal: Wal,
+    pub(crate) lost_ends: LostEnds,
     /// A report takes a secondary directory offline. That of the primary stops the node.
     pub(crate) fatal: Fatal,
     /// The directory is offline until its disk responds again. Its WAL only waits, and loses nothing.

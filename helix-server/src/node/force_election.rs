@@ -70,8 +70,9 @@ impl Recovery {
                 Some(partition) => partition.assigned(),
                 None => running.iter().map(|place| place.replica).collect(),
             };
-            if let Some(standing) = status.standing.filter(|it| report.waits() && !it.is_electable(&assigned))
-            {
+            let is_stranded =
+                |it: &Standing| report.waits() && status.damage.is_none() && !it.is_electable(&assigned);
+            if let Some(standing) = status.standing.filter(is_stranded) {
                 // A new replica doesn't hear from the leader before that adds it.
                 report.led_by = broker.live_leader(status.group).map(|node| node.get());
                 report.needs_takeover = report.waits();

@@ -18,6 +18,9 @@ pub(super) async fn answer(
     damage: Damage,
     report: &mut GroupReport,
 ) {
+    if damage == Damage::LostEnd {
+        return answer_lost_end(broker, request, report).await;
+    }
     let has_other_copies = partition.least_replicas > 2 && matches!(damage, Damage::Entry(_));
     if !request.force || (request.groups == Selection::All && !has_other_copies) {
         report.forced = Some(Forced::Refused(advice(damage).to_owned()));
@@ -43,6 +46,28 @@ pub(super) async fn answer(
     });
 }
 
+/// The replica is open, so its shard has forced the election if the request says so.
+async fn answer_lost_end(broker: &Broker, request: &RecoverRequest, report: &mut GroupReport) {
+    let group = GroupId(report.group);
+    let (end, in_doubt) = match broker.repairs().open_at_end(group).await {
+        Ok(found) => found,
+        Err(error) => return report.name += &format!(" (its log can't be examined: {error})"),
+    };
+    if request.force {
+        report.name +=
+            &format!(" (any records from offset {end} on are LOST, and these offsets are used again)");
+    } else {
+        report.name += &format!(" (its intact records end before offset {end})");
+        report.forced = Some(Forced::Refused(advice(Damage::LostEnd).to_owned()));
+    }
+    for first in in_doubt {
+        report.name += &format!(
+            " (the transaction from offset {first} may have lost its marker: keep its producer stopped until \
+             `helix-server transactions list` no longer shows it)"
+        );
+    }
+}
+
 /// Returns a remark on the loss, which is empty if there is none.
 async fn give_up(broker: &Broker, lost: &LostEntries<'_>, damage: Damage) -> Result<String, DropError> {
     let (group, mut dropped) = (lost.group, Repaired::default());
@@ -53,6 +78,7 @@ async fn give_up(broker: &Broker, lost: &LostEntries<'_>, damage: Damage) -> Res
         }
         Damage::Entry(index) => lost.first_lost(index.to_wal()).await?.map(|_| index),
         Damage::WholeLog => Some(Damage::WHOLE_LOG),
+        Damage::LostEnd => None,
     };
     if let Some(index) = cut_at {
         broker.parts.shards.send(group, ShardMessage::CutLog(group, index));
@@ -82,6 +108,10 @@ const fn advice(damage: Damage) -> &'static str {
         Damage::WholeLog => {
             "its log is damaged beyond repair. --force --topic saves its readable records in a file, and starts \
              the partition again empty"
+        }
+        Damage::LostEnd => {
+            "corruption in the write-ahead log may have destroyed its newest records, and there is no other \
+             replica. --force with --topic or --all continues without them"
         }
     }
 }

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::secondary_dirs::{Locked, absolute};
 use crate::config::ServerConfig;
 use crate::durable::inventory;
+use crate::durable::lost_ends::LostEnds;
 use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::log_dirs::LogDir;
@@ -45,6 +46,8 @@ impl WalOpener {
             wal_options(&env, &self.config, one.writes_intact, &self.shards, &self.partitions, &fatal);
         options.reserve_bytes = options.reserve_bytes.saturating_mul(sharing as u64);
         let (wal, recovered) = env.open_wal(Arc::clone(one.directory.wal()), options)?;
+        let lost_ends = LostEnds::settle(&*root, &wal, &recovered)
+            .map_err(|source| OpenError::Io { operation: "examining the corruption".to_owned(), source })?;
         wal.keep_inventory(inventory)
             .and_then(|()| inventory::end_consent(&*root))
             .map_err(|source| OpenError::Io { operation: "writing the inventory".to_owned(), source })?;
@@ -57,6 +60,7 @@ impl WalOpener {
             env,
             root,
             wal,
+            lost_ends,
             fatal,
             hangs: watch::Sender::new(false),
             usage: Default::default(),

@@ -122,7 +122,11 @@ impl Shard {
     pub(super) fn note_damage(&mut self, group: GroupId) {
         self.list_pairs();
         let is_pair = group != METADATA_GROUP && self.replicas.targets(group).len() == 2;
-        if self.may_shrink(group) || (is_pair && !self.is_current) || self.may_have_gained_voters(group) {
+        if self.may_shrink(group)
+            || (is_pair && !self.is_current)
+            || self.may_have_gained_voters(group)
+            || self.may_have_lost_end(group)
+        {
             self.raft.set_damaged(group, Term(u64::MAX));
         } else {
             self.limit_damage(group);

@@ -3,7 +3,7 @@
 //! Cutting its log loses nothing if another replica leads. Otherwise it may be the only copy of later entries,
 //! so it stays whole until every other replica has said that it lacks the damaged one.
 
-use helix_raft::{GroupId, Index, Membership, ReplicaId, planted};
+use helix_raft::{GroupId, HardState, Index, Membership, ReplicaId, Status, planted};
 use tracing::warn;
 
 use super::core::Shard;
@@ -86,6 +86,24 @@ impl Shard {
             && !(self.is_current && self.is_only_replica(group))
             && self.raft.status(group).is_some_and(|it| is_sole(it.membership))
             && !planted("former-sole-voter-leads")
+    }
+
+    /// Whether a sole voter may have lost its newest entries. Only the operator may give them up.
+    pub(super) fn may_have_lost_end(&self, group: GroupId) -> bool {
+        let is_concerned = |status: Status| {
+            status.recovering
+                && status.membership.is_sole_voter(self.context.me)
+                && status.membership.lone_voter().is_none()
+                && self.context.dir(group).lost_ends.concerns(group, status.last_index)
+        };
+        group != METADATA_GROUP
+            && self.raft.status(group).is_some_and(is_concerned)
+            && !planted("lost-end-ignored")
+    }
+
+    /// Whether corruption may have destroyed the whole log of a replica that has voted.
+    pub(super) fn may_have_lost_log(&self, group: GroupId, promised: HardState) -> bool {
+        promised.vote.is_some() && self.context.dir(group).lost_ends.concerns(group, Index::ZERO)
     }
 
     /// Whether a partition has one replica, or had one before its move.

@@ -7,7 +7,7 @@ use crate::controller::takeover_rules::Standing;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::shard::core::Shard;
 use crate::shard::life_cycle::State;
-use crate::shard::mailbox::{ReplicaStatus, StatusRequest};
+use crate::shard::mailbox::{Damage, ReplicaStatus, StatusRequest};
 use crate::shard::record::ReplicaRecord;
 
 impl Shard {
@@ -34,6 +34,8 @@ impl Shard {
         let last_term = self.raft.term_at(group, status.last_index).unwrap_or_default();
         let vote = self.context.image.load().arbiter().vote_in(group);
         let is_admitted = vote.is_none_or(|it| it.admits(self.context.me, last_term));
+        let damage =
+            (self.is_only_replica(group) && self.may_have_lost_end(group)).then_some(Damage::LostEnd);
         let forced = (force && leader.is_none()).then(|| self.force_election(group));
         let replica = if status.recovering { ReplicaState::Recovering } else { ReplicaState::Sound };
         Some(ReplicaStatus {
@@ -52,7 +54,7 @@ impl Shard {
                 membership: status.membership,
             }),
             forced,
-            damage: None,
+            damage,
         })
     }
 

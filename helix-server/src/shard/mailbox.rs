@@ -332,7 +332,7 @@ pub(crate) struct ReplicaStatus {
     pub(crate) damage: Option<Damage>,
 }
 
-/// The damage that keeps a replica out of service.
+/// The damage that keeps a replica from serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Damage {
     /// Without a repair, the log ends before this entry, and a leader sends the rest.
@@ -341,6 +341,9 @@ pub(crate) enum Damage {
     EntryOfOnlyCopy(Index),
     /// The log lacks the state with which it begins, or contradicts itself. There is no other replica.
     WholeLog,
+    /// Corruption may have destroyed the newest entries. There is no other replica, so this one is open, but
+    /// doesn't elect itself.
+    LostEnd,
 }
 
 impl Damage {

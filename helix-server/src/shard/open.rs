@@ -139,7 +139,9 @@ impl Shard {
         let members = newest_membership(options);
         let is_sole_voter = members.is_sole_voter(self.context.me) && members.lone_voter().is_none();
         self.replicas.record_mut(group).is_sole_voter = is_sole_voter;
+        let may_be_lost = recovered.is_none() && self.may_have_lost_log(group, prepared.options.hard_state);
         match damaged {
+            Ok(None) if may_be_lost => self.open_without_log(group, prepared),
             Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
             Ok(Some(index)) if is_sole_voter && group == METADATA_GROUP => Err(format!(
                 "entry {index} is damaged and no other replica has it: nothing after it can be applied"
@@ -169,7 +171,8 @@ impl Shard {
         if let Some(recovered) = recovered {
             self.replicas.record_mut(group).contents = Contents::Recovered(Box::new(recovered));
         }
-        let may_be_lone = self.may_be_lone(group);
+        // The metadata may still be too old to tell, and the log is unreadable.
+        let may_be_lone = group != METADATA_GROUP && !planted("corrupt-lone-is-forgotten");
         self.context.partitions.set_lone(group, may_be_lone);
         self.try_change_state(group, ReplicaEvent::EntryUnreadable(index))
     }
@@ -234,7 +237,7 @@ impl Shard {
         let options = &mut prepared.options;
         let may_be_last = newest_membership(options).lone_voter() == Some(self.context.me)
             || self.may_be_lone(group)
-            || self.lacks_leader(group);
+            || (self.lacks_leader(group) && !planted("leaderless-cut-erases"));
         let is_marked = options.recovering && self.context.damaged.contains(group);
         if is_marked && !may_be_last {
             return self.prepare(group, prepared, ReplicaEvent::Loaded);
@@ -245,6 +248,15 @@ impl Shard {
         options.recovering = true;
         self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
         self.give_up(group, Some(damaged.prev()), may_be_last);
+        Ok(())
+    }
+
+    /// Opens a replica whose whole log corruption may have destroyed, once it is recorded as recovering.
+    fn open_without_log(&mut self, group: GroupId, mut prepared: Prepared) -> Result<(), String> {
+        warn!(%group, "this replica has voted, but has no log, and the write-ahead log is corrupt: marking it as recovering");
+        prepared.options.recovering = true;
+        self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
+        self.mark_suspect(group);
         Ok(())
     }
 

@@ -25,17 +25,21 @@ impl Shard {
         self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
         self.context.dirs.reserve(group, self.context.dirs.get(dir));
         self.recovered.remove(&group);
-        // An earlier copy in that directory may have records that no other replica has.
-        if self.context.dirs.get(dir).has_entries(group)
-            && (self.replicas.targets(group).len() <= 2
-                || self.context.image.load().takeovers().of(group).is_some())
-        {
+        if self.context.dirs.get(dir).has_entries(group) && self.may_be_last_copy(group) {
             self.give_up(group, None, true);
         } else {
             self.delete_log(group);
         }
         self.context.metrics.replica_reset();
         Ok(())
+    }
+
+    /// Whether an earlier copy may have records that no other replica has. Old metadata can't rule that out.
+    fn may_be_last_copy(&self, group: GroupId) -> bool {
+        let has_other_copies = self.has_current_metadata()
+            && self.replicas.targets(group).len() > 2
+            && self.context.image.load().takeovers().of(group).is_none();
+        !has_other_copies && !planted("refill-erases-copy")
     }
 
     /// The empty log is durable, so the state file may name its directory.

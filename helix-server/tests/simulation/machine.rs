@@ -45,6 +45,7 @@ use crate::store::Store;
 /// This many bytes at the end of the newest segment may not be synced, or not be known to be: they were
 /// written during one sync, which is slow at times. No frame among them proves that the sync is done.
 const UNCERTAIN_BYTES: usize = 512 << 10;
+const FRAME_HEADER_BYTES: u64 = 96;
 const MEMORY_BYTES: u64 = 1 << 30;
 /// A time in 2027.
 const EPOCH_MS: i64 = 1_800_000_000_000;
@@ -375,6 +376,11 @@ impl Machine {
 
     /// The bytes of the log without the zeros at the ends of its files.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn hang_reads(&self) {
+        self.delays.are_reads_hung.store(true, Ordering::Relaxed);
+    }
+
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn written_bytes(&self) -> usize {
         let wal = self.hardware.wal();
         let files = wal.list().expect("readable").into_iter().filter_map(|name| wal.contents(&name));
@@ -478,12 +484,25 @@ impl Machine {
 
     /// Flips a bit wherever the log has these bytes.
     pub(crate) fn damage_bytes(&self, wanted: &[u8]) {
+        self.damage_near(wanted, |_, at| at..at + 1);
+    }
+
+    /// Changes so many bytes in the header of each frame that has these bytes.
+    pub(crate) fn damage_header(&self, wanted: &[u8], bytes: u64) {
+        self.damage_near(wanted, |file, at| {
+            let is_header = |start: &u64| matches!(file[*start as usize + 12..], [1, _, 0, 0xF5, ..]);
+            let start = (0..=at.saturating_sub(FRAME_HEADER_BYTES) / 8).map(|word| 8 * word).rfind(is_header);
+            start.map_or(0..0, |start| start + 16..start + 16 + bytes)
+        });
+    }
+
+    fn damage_near(&self, wanted: &[u8], positions: impl Fn(&[u8], u64) -> std::ops::Range<u64>) {
         for number in 0..self.dir_count() {
             let (_, wal, _) = self.hardware.at(crate::fleet::dir_path(number).as_ref());
             for name in wal.list().expect("the disk works") {
                 let bytes = wal.contents(&name).unwrap_or_default();
                 for (at, _) in (0..).zip(bytes.windows(wanted.len())).filter(|(_, found)| *found == wanted) {
-                    wal.flip_bit(&name, at, 0);
+                    positions(&bytes, at).for_each(|position| _ = wal.flip_bit(&name, position, 0));
                 }
             }
         }
@@ -537,11 +556,13 @@ impl Machine {
     /// Whether the node runs, and reports `disk_unreadable`.
     pub(crate) fn knows_it_is_unreadable(&self) -> bool {
         let is_awake = self.running.as_ref().is_some_and(|it| !it.process.is_paused());
+        is_awake && self.sickness() == Some(Sickness::UnreadableDisk) && self.warns_of("can't read its disk")
+    }
+
+    /// Whether its readiness has a warning with this text.
+    pub(crate) fn warns_of(&self, text: &str) -> bool {
         let readiness = self.hardware.readiness.lock().as_ref().and_then(Weak::upgrade);
-        is_awake
-            && self.sickness() == Some(Sickness::UnreadableDisk)
-            && readiness
-                .is_some_and(|check| check().warnings.iter().any(|it| it.contains("can't read its disk")))
+        readiness.is_some_and(|check| check().warnings.iter().any(|it| it.contains(text)))
     }
 
     /// It outlasts restarts.

@@ -1,6 +1,6 @@
 //! One simulated process: its tasks, whether it is paused, and how long its disk takes.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -54,6 +54,7 @@ pub(crate) struct Delays {
     pub(crate) slow_disk_ms: AtomicU64,
     /// Every read takes this much longer.
     pub(crate) slow_read_ms: AtomicU64,
+    pub(crate) are_reads_hung: AtomicBool,
     pub(crate) steps: AtomicU64,
     pub(crate) hung_dir: Mutex<Option<std::path::PathBuf>>,
     pub(crate) sickness: Mutex<Option<Sickness>>,
@@ -157,7 +158,7 @@ impl Stepper for Process {
             // The simulation can't tell which blocking jobs sync.
             Some(Sickness::HungSyncs) => work != Work::WalWrite,
             Some(Sickness::SlowDisk) => waited < Duration::from_millis(800),
-            _ => false,
+            _ => work == Work::Blocking && self.delays.are_reads_hung.load(Ordering::Relaxed),
         }
     }
 

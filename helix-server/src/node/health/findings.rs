@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use helix_raft::GroupId;
+
 use super::symptoms::Symptoms;
 use crate::broker::Broker;
 use crate::broker::leader_request::partition_names;
+use crate::entry::{ToRaft, ToWal};
 use crate::env::clock::ClockFault;
 use crate::ids::NodeId;
 use crate::node::disk::{DiskReport, Trouble};
@@ -88,6 +91,31 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
         Vec::from_iter(places).join(", ")
     );
     Some(Condition::RecordsDamaged.found(broker.node(), advice))
+}
+
+pub(super) fn of_lost_ends(broker: &Broker) -> Option<Finding> {
+    let hosted = broker.hosted();
+    let waits = |group: &GroupId| {
+        broker.running_leader(*group).is_none()
+            && hosted.find(*group).is_some_and(|(.., it)| hosted.image.expected_in_sync(it) == 1)
+    };
+    let mut waiting = Vec::new();
+    for dir in broker.dirs().all() {
+        let is_unchanged = |group: &GroupId| {
+            let log = dir.wal.bounds(group.to_wal());
+            log.is_some_and(|log| dir.lost_ends.concerns(*group, log.last_index.to_raft()))
+        };
+        waiting.extend(dir.lost_ends.groups().filter(waits).filter(is_unchanged));
+    }
+    let mut names = partition_names(&broker.image(), &waiting);
+    let unnamed = waiting.len() - names.len();
+    names.extend((unnamed > 0).then(|| format!("{unnamed} more")));
+    let advice = format!(
+        "The corruption may have destroyed the newest records of partitions that have no other replica: {}. \
+         They stay offline until you accept that. Run `helix-server recover` on that node.",
+        names.join(", ")
+    );
+    (!waiting.is_empty()).then(|| Condition::RecordsDamaged.found(broker.node(), advice))
 }
 
 pub(super) fn of_probation(node: NodeId, cause: &str, left: Duration) -> Finding {

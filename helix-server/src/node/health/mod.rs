@@ -177,7 +177,7 @@ impl Checker {
         found.extend(findings::of_disk(node, disk));
         found.extend(dirs::findings(broker, disk));
         found.extend(broker.env().clock().fault().map(|fault| findings::of_clock(node, fault)));
-        found.extend(findings::of_damage(broker));
+        found.extend(findings::of_lost_ends(broker).or_else(|| findings::of_damage(broker)));
         let fitness = fitness_of(&found);
         let is_worse = fitness.is_sick()
             && others.iter().any(|it| it.can_take_over && fitness_of(&it.findings) < fitness);

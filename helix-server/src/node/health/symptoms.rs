@@ -6,6 +6,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use helix_raft::planted;
+
 use crate::backoff::Backoff;
 use crate::cluster::health::Traffic;
 use crate::env::disk_meter::DiskSample;
@@ -36,8 +38,8 @@ const FOLLOWS_WITHIN: u32 = 32 * PER_SECOND;
 const PROBATION: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(1800));
 const RELAPSES_FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
-pub(super) const fn fails_to_read(sample: &DiskSample) -> bool {
-    sample.has_failed_read || sample.read_wait >= STALLED_AFTER
+pub(super) fn fails_to_read(sample: &DiskSample) -> bool {
+    sample.has_failed_read || (sample.read_wait >= STALLED_AFTER && !planted("hung-reads-go-alone"))
 }
 
 /// The recent waits for a disk or a link.

@@ -31,6 +31,20 @@ pub(crate) fn find(
     Ok(search.finish(remains))
 }
 
+/// The first offsets of the transactions that are open at the `end` of a log.
+pub(crate) fn open_at(
+    wal: &Wal,
+    group: GroupId,
+    end: i64,
+    (table, table_end): (TransactionTable, i64),
+) -> Result<Vec<i64>, ReadError> {
+    let mut search = MarkerSearch::new(end..end, table, table_end);
+    if search.start() < end {
+        scan(wal, group, &mut search)?;
+    }
+    Ok(search.finish(Remains::default()).in_doubt)
+}
+
 fn scan(wal: &Wal, group: GroupId, search: &mut MarkerSearch) -> Result<(), ReadError> {
     let mut next = match wal.index_at_offset(group, Offset(search.start() as u64)) {
         Err(ReadError::Damaged { index, .. }) => index,

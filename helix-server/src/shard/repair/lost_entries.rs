@@ -155,12 +155,32 @@ impl LostEntries<'_> {
         &self,
         work: impl FnOnce(&Wal) -> Result<T, RepairError> + Send + 'static,
     ) -> Result<T, DropError> {
-        let dirs = &self.repairs.inner.parts.dirs;
-        if dirs.is_offline(self.group) {
+        self.repairs.on_wal(self.group, work).await
+    }
+}
+
+impl Repairs {
+    /// The offset at which a stored log ends, and the first offsets of the transactions that are open there.
+    pub(crate) async fn open_at_end(&self, group: GroupId) -> Result<(i64, Vec<i64>), DropError> {
+        self.on_wal(group, move |wal| {
+            let Some(log) = wal.bounds(group.to_wal()) else { return Ok((0, Vec::new())) };
+            let end = log.next_offset.0 as i64;
+            Ok((end, lost_markers::open_at(wal, group.to_wal(), end, transactions(wal, group, None)?)?))
+        })
+        .await
+    }
+
+    async fn on_wal<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        work: impl FnOnce(&Wal) -> Result<T, RepairError> + Send + 'static,
+    ) -> Result<T, DropError> {
+        let dirs = &self.inner.parts.dirs;
+        if dirs.is_offline(group) {
             return Err(DropError::Interrupted);
         }
-        let wal = dirs.of_group(self.group).wal.clone();
-        Ok(self.repairs.blocking(move || work(&wal)).await.ok_or(DropError::Interrupted)??)
+        let wal = dirs.of_group(group).wal.clone();
+        Ok(self.blocking(move || work(&wal)).await.ok_or(DropError::Interrupted)??)
     }
 }
 

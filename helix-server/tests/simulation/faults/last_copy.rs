@@ -67,7 +67,10 @@ impl Faults {
         {
             tracing::info!(node = place + 1, "a recent record is corrupt");
             world.machines[place].kill_process();
-            world.machines[place].damage_bytes(&bytes);
+            match self.random.random_range(0..4) {
+                header_bytes @ (1 | 2) => world.machines[place].damage_header(&bytes, header_bytes),
+                _ => world.machines[place].damage_bytes(&bytes),
+            }
             world.machines[place].start();
             self.note_damage(place);
             self.pass_ms(world, UNREPAIRED_MS).await;

@@ -53,7 +53,7 @@ async fn ask(world: &World, place: Place, partition: &Partition, dir: usize) {
     {}
 }
 
-async fn put(world: &World, place: Place, partition: &Partition, dir: usize) {
+pub(super) async fn put(world: &World, place: Place, partition: &Partition, dir: usize) {
     ask(world, place, partition, dir).await;
     sleep(2 * SETTLED).await;
     assert_eq!(dir_of(world, place, partition).await, Some(dir_path(dir)));

@@ -4,7 +4,7 @@ use tokio::time::{sleep, timeout};
 
 use super::compaction::MARKED;
 use super::disks::starts;
-use super::log_dirs::{cluster, dir_of, repair, write};
+use super::log_dirs::{cluster, dir_of, put, repair, write};
 use super::moves::{move_to, settle, stop};
 use super::{SETTLED, block_on, leader, partition, readable, write_values};
 use crate::fleet::dir_path;
@@ -123,5 +123,30 @@ fn an_accepted_copy_from_the_time_of_one_replica_does_not_lead_beside_the_others
         settle().await;
         assert_eq!(readable(&world, [MARKED, "a later value"]).await, [true; 2]);
         repair(world).await;
+    });
+}
+
+#[test]
+fn a_refill_saves_the_earlier_copy_that_it_replaces() {
+    block_on(async {
+        let mut world = one_replica().await;
+        world.harm_dir(0, 1, DirFault::Lost);
+        assert!(starts(&mut world, 0).await);
+        settle().await;
+        world.machines[0].force(TOPIC);
+        write_values(&world, &["a later value"]).await;
+        put(&world, 0, &partition(), 1).await;
+        // Without the metadata, the node can't deal with the returning copy yet.
+        (1..3).for_each(|other| world.machines[other].kill_process());
+        world.return_dir(0);
+        settle().await;
+        world.harm_dir(0, 1, DirFault::Lost);
+        // The refill takes the directory with the most room.
+        world.machines[0].fill_disk(8 << 20);
+        world.machines[0].fill_dir(1, 8 << 20);
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        sleep(20 * SETTLED).await;
+        assert_eq!(dir_of(&world, 0, &partition()).await, Some(dir_path(2)));
+        assert!(world.machines[0].diverged_files().concat().contains(MARKED));
     });
 }

@@ -1,5 +1,6 @@
 //! Pairs that meet a second fault. Sleeps and timeouts pass in simulated time.
 
+use helix_wal::disk::NoteFile;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -142,5 +143,49 @@ fn the_partner_continues_if_the_leader_has_a_slow_link() {
         assert!(writes_within(&world, second, Sickness::SlowLink.limit()).await);
         writer.abort();
         assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
+fn a_follower_behind_a_slow_link_never_becomes_the_only_replica() {
+    for is_slow_both_ways in [false, true] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            world.network.throttle_inbound(second);
+            world.machines[second].set_sickness(is_slow_both_ways.then_some(Sickness::SlowLink));
+            let writer = keep_writing(&world, first);
+            assert!(!writes_within(&world, second, Sickness::SlowLink.limit()).await, "{is_slow_both_ways}");
+            assert!(writes(&world, first).await, "{is_slow_both_ways}");
+            writer.abort();
+            assert_eq!(world.witness.verdict(), None);
+        });
+    }
+}
+
+#[test]
+fn a_lone_replica_whose_reads_hang_acknowledges_nothing() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        write_values(&world, &["a value"; 20]).await;
+        stop(&mut world.machines[second]).await;
+        world.machines[first].hang_reads();
+        assert_eq!(readable(&world, ["a value"]).await, [false]);
+        sleep(2 * SETTLED).await;
+        assert!(!writes(&world, first).await);
+    });
+}
+
+#[test]
+fn a_corrupt_lone_replica_still_counts_as_an_only_copy() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        stop(&mut world.machines[second]).await;
+        write_values(&world, &[MARKED, "a later value"]).await;
+        world.machines[first].kill_process();
+        world.machines[first].damage_bytes(MARKED.as_bytes());
+        world.machines[first].start();
+        sleep(30 * SETTLED).await;
+        let [_, root] = world.machines[first].disks();
+        assert_eq!(NoteFile::read(&root, "sole-replicas").unwrap(), [1]);
     });
 }
