@@ -115,7 +115,7 @@ impl<'a> Indexing<'a> {
                 is_durable: true,
             });
         }
-        let mut one = load(segment, self.options.trust_unsynced)?;
+        let mut one = load(segment)?;
         let repair = one.is_repair();
         let LoadedContents::Sealed(directory) = &mut one.contents else { return Ok(one) };
         let (groups, paging) = (directory.groups(), &mut self.index.paging);

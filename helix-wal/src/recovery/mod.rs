@@ -201,15 +201,12 @@ enum LoadedContents {
     Classified(Classified),
 }
 
-fn load(segment: Arc<Segment>, trust_unsynced: bool) -> io::Result<LoadedSegment> {
+fn load(segment: Arc<Segment>) -> io::Result<LoadedSegment> {
     let header = read_header(&segment)?;
     let file_bytes = segment.file.len_bytes()?;
     let contents = match Directory::load(&*segment.file, segment.id, file_bytes)? {
         Some(directory) => LoadedContents::Sealed(directory),
-        None if header == HeaderFound::Unused && trust_unsynced => {
-            // Prepared but not written. With an intact page cache, no frame can follow a zero header.
-            LoadedContents::Scanned(Scan::nothing(file_bytes))
-        }
+        // A header of zeros may be corruption too.
         None => LoadedContents::Scanned(scan_and_mend(&segment)?),
     };
     Ok(LoadedSegment { segment, header, file_bytes, contents, groups: None, is_durable: false })
@@ -449,7 +446,7 @@ fn seal_all(loaded: BTreeMap<SegmentId, LoadedSegment>, index: &mut EntryIndex) 
                 ..SealedContents::of(&directory, repair)
             }),
             LoadedContents::Classified(classified) => {
-                if one.header == HeaderFound::Invalid {
+                if matches!(one.header, HeaderFound::Invalid | HeaderFound::Unused) {
                     write_header(&one.segment, &classified).map_err(sealing(id))?;
                 }
                 let footer = Footer::of(&classified.index, id, classified.data_end);

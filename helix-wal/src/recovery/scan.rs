@@ -48,11 +48,6 @@ impl ScannedFrame {
 }
 
 impl Scan {
-    /// The scan of a segment that is known to be unused.
-    pub(crate) fn nothing(file_bytes: u64) -> Self {
-        Self { header: HeaderFound::Unused, items: Vec::new(), end: SEGMENT_HEADER_BYTES, file_bytes }
-    }
-
     pub(crate) fn frames(&self) -> impl DoubleEndedIterator<Item = &ScannedFrame> {
         self.items.iter().filter_map(|item| match item {
             Item::Frame(frame) => Some(frame),

@@ -214,12 +214,12 @@ fn a_flipped_payload_bit_is_reported_and_nothing_else_is_lost() {
 }
 
 #[test]
-fn a_flipped_header_bit_is_reported_for_all_groups_that_may_be_affected() {
+fn a_corrupt_header_is_reported_for_all_groups_that_may_be_affected() {
     for trust_unsynced in [true, false] {
         let disk = FaultyDisk::new(1);
         two_groups(&disk);
         disk.crash(Crash::Process);
-        assert!(disk.flip_bit(&segment(&disk), 64 + FRAME + 20, 3));
+        assert!([20, 30].into_iter().all(|byte| disk.flip_bit(&segment(&disk), 64 + FRAME + byte, 3)));
         let (wal, recovered) = open(&disk, trust_unsynced);
         assert_eq!(recovered.damage[0].scope, DamageScope::Unknown { seen: vec![GROUP, OTHER] });
         assert_eq!((recovered.damage[0].from_position, recovered.damage[0].to_position), (264, 464));
@@ -228,6 +228,21 @@ fn a_flipped_header_bit_is_reported_for_all_groups_that_may_be_affected() {
         assert_eq!(wal.read(GROUP, LogIndex(1), ALL).unwrap().len(), 1, "up to the hole");
         assert!(matches!(wal.read(GROUP, LogIndex(2), ALL), Err(ReadError::Damaged { .. })));
         assert_eq!(wal.read(GROUP, LogIndex(3), ALL).unwrap().len(), 4);
+    }
+}
+
+#[test]
+fn a_zeroed_start_of_the_newest_segment_costs_only_the_frames_there() {
+    for (trust_unsynced, zeros) in [(true, 64), (true, 128), (false, 128)] {
+        let disk = FaultyDisk::new(1);
+        two_groups(&disk);
+        disk.crash(Crash::Process);
+        disk.open(&segment(&disk)).unwrap().write_at(&vec![0; zeros], 0).unwrap();
+        for _ in 0..2 {
+            let (wal, recovered) = open(&disk, trust_unsynced);
+            assert_eq!(recovered.damage.len(), usize::from(zeros > 64), "{recovered:?}");
+            assert_eq!(wal.read(GROUP, LogIndex(2), ALL).unwrap().len(), 5);
+        }
     }
 }
 

@@ -206,7 +206,9 @@ fn a_segment_sealed_by_recovery_cannot_lose_its_end_silently() {
     let first = segment(&disk);
     let len = disk.contents(&first).unwrap().len() as u64;
     assert!(disk.flip_bit(&first, len - 40, 1), "the footer");
-    assert!(disk.flip_bit(&first, 64 + 3 * 192 + 20, 1), "the header of the last frame");
+    for byte in [20, 30] {
+        assert!(disk.flip_bit(&first, 64 + 3 * 192 + byte, 1), "the header of the last frame");
+    }
     let (_, recovered) = open(&disk, true);
     assert_eq!(recovered.damage.len(), 1, "{recovered:?}");
     assert_eq!((recovered.damage[0].segment.0, recovered.damage[0].from_position), (1, 64 + 3 * 192));
