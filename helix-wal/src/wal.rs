@@ -463,7 +463,13 @@ impl Wal {
         self.handle.reclaimer.lock().erasure.begin(groups);
     }
 
-    /// Whether that needs further reclaims. It waits for space, and for segments with entries that are
+    /// Like [`Wal::begin_erasure`], for the dead records of all groups, but only in segments that are mostly
+    /// dead. In a quiet log, these never add up to what ordinary reclaims tolerate.
+    pub fn begin_erasing_mostly_dead(&self) {
+        self.handle.reclaimer.lock().erasure.begin_with_mostly_dead();
+    }
+
+    /// Whether an erasure needs further reclaims. It waits for space, and for segments with entries that are
     /// damaged or not committed.
     #[must_use]
     pub fn is_erasing(&self) -> bool {

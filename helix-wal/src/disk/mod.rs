@@ -9,11 +9,13 @@ mod directory;
 mod faulty;
 mod note;
 mod open_files;
+mod read_only;
 mod real;
 mod sparse_file;
 mod traits;
 
 pub use faulty::{Crash, FaultyDisk};
 pub use note::NoteFile;
+pub use read_only::ReadOnlyDisk;
 pub use real::RealDisk;
 pub use traits::{Disk, DiskFile, DiskLock, is_out_of_files, is_out_of_space, is_unreadable};

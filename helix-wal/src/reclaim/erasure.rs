@@ -1,4 +1,5 @@
-//! Removes the bytes of dead entries from all files, however little space that frees.
+//! Removes the bytes of dead entries from all files, however little space that frees: those of certain groups,
+//! or only where they are most of a segment.
 //!
 //! They may be in sealed segments, in the active one, and in reused files, which keep their old content until
 //! they are sealed.
@@ -14,6 +15,7 @@ use crate::format::segment::SEGMENT_HEADER_BYTES;
 use crate::housekeeper::release_all;
 use crate::paging::lookup::live_entries;
 use crate::paging::mentions::Spans;
+use crate::reclaim::space_usage::SpaceUsage;
 use crate::shared::{WalShared, WriterCommand};
 use crate::types::{GroupId, SegmentId};
 
@@ -33,6 +35,9 @@ enum Stage {
 #[derive(Default)]
 pub(crate) struct Erasure {
     groups: HashSet<GroupId>,
+    /// Every dead entry of these groups and of deleted ones must go.
+    is_complete: bool,
+    takes_mostly_dead: bool,
     stage: Stage,
 }
 
@@ -40,7 +45,11 @@ impl Erasure {
     /// One that is unfinished starts again, with these groups too.
     pub(crate) fn begin(&mut self, groups: &[GroupId]) {
         self.groups.extend(groups);
-        self.stage = Stage::Begun;
+        (self.is_complete, self.stage) = (true, Stage::Begun);
+    }
+
+    pub(crate) fn begin_with_mostly_dead(&mut self) {
+        (self.takes_mostly_dead, self.stage) = (true, Stage::Begun);
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -57,7 +66,7 @@ impl Erasure {
 
     /// Returns the segments to rewrite. No rewrite may be running: its copies could have entries that have
     /// died since it began.
-    pub(super) fn advance(&mut self, shared: &WalShared) -> io::Result<Vec<SegmentId>> {
+    pub(super) fn advance(&mut self, shared: &WalShared, space: &SpaceUsage) -> io::Result<Vec<SegmentId>> {
         if matches!(self.stage, Stage::Begun)
             && let Some(first_fresh) = release_all(shared)?
         {
@@ -67,8 +76,8 @@ impl Erasure {
             if !is_sealed_below(&shared.index.read(), first_fresh) {
                 // A closed log refuses the next reclaim.
                 let _queued = shared.enqueue(WriterCommand::RollBelow(first_fresh));
-            } else if shared.undeleted.lock().is_empty() {
-                self.stage = Stage::Rewriting(self.segments_with_dead_entries(shared)?);
+            } else if shared.undeleted.lock().is_empty() && self.has_measured(shared, space, first_fresh) {
+                self.stage = Stage::Rewriting(self.choose_segments(shared, space)?);
             }
         }
         let Stage::Rewriting(left) = &mut self.stage else { return Ok(Vec::new()) };
@@ -78,6 +87,19 @@ impl Erasure {
             *self = Self::default();
         }
         Ok(left)
+    }
+
+    /// A segment may have been sealed since the measurement.
+    fn has_measured(&self, shared: &WalShared, space: &SpaceUsage, first_fresh: SegmentId) -> bool {
+        !self.takes_mostly_dead
+            || shared.index.read().segments.range(..first_fresh).all(|(id, _)| space.knows(*id))
+    }
+
+    fn choose_segments(&self, shared: &WalShared, space: &SpaceUsage) -> io::Result<BTreeSet<SegmentId>> {
+        let mut chosen =
+            if self.is_complete { self.segments_with_dead_entries(shared)? } else { BTreeSet::new() };
+        chosen.extend(space.mostly_dead().filter(|_| self.takes_mostly_dead));
+        Ok(chosen)
     }
 
     fn covers(&self, index: &EntryIndex, group: GroupId) -> bool {

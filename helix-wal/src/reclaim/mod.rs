@@ -250,7 +250,7 @@ impl Reclaimer {
         // The index then knows what the caller has appended before.
         (call.sync)()?;
         let shared = call.shared;
-        let mut left = self.erasure.advance(shared).map_err(failed("erasing removed records"))?;
+        let mut left = self.erasure.advance(shared, space).map_err(failed("erasing removed records"))?;
         left.retain(|id| !self.blocked.contains_key(id) && !self.rewritten.contains(id));
         let room_bytes = copying_room_bytes(shared, call.limits.thorough)?;
         for repair in [false, true] {

@@ -237,6 +237,17 @@ impl SpaceUsage {
         self.usage.iter().filter(|(_, usage)| usage.live_bytes == 0).map(|(id, _)| *id)
     }
 
+    pub(crate) fn knows(&self, segment: SegmentId) -> bool {
+        self.usage.contains_key(&segment)
+    }
+
+    /// Those that are dead for more than half, and can be rewritten now.
+    pub(crate) fn mostly_dead(&self) -> impl Iterator<Item = SegmentId> {
+        let is_due =
+            |usage: &SegmentUsage| usage.dead_bytes() > usage.live_bytes && !usage.fixed && !usage.damaged;
+        self.usage.iter().filter(move |(_, usage)| is_due(usage)).map(|(id, _)| *id)
+    }
+
     /// The first of these segments that can be rewritten, until they have `wanted_bytes` to copy.
     pub(crate) fn fitting(
         &self,

@@ -64,6 +64,27 @@ fn dead_entries_leave_active_sealed_and_reused_files_and_nothing_is_copied_twice
 }
 
 #[test]
+fn only_mostly_dead_segments_are_erased_for_all_groups() {
+    for (secrets, is_erased) in [(300, true), (1, false)] {
+        let disk = FaultyDisk::new(1);
+        let options = WalOptions { segment_bytes: 64 << 10, reserve_bytes: 0, ..options() };
+        let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+        let write = |record| append(&wal, vec![record], Durability::Synced).unwrap();
+        (1..=5).for_each(|index| write(entry(OTHER, index, 1000)));
+        for index in 1..=secrets {
+            write(Record { payload: Payload::from_chunks(vec![SECRET.into()]), ..entry(ERASED, index, 0) });
+        }
+        let (kind, base_offset) = (RecordKind::Snapshot, bounds(&wal, ERASED).next_offset);
+        write(Record { kind, base_offset, offset_count: 0, ..entry(ERASED, secrets, 0) });
+        assert_eq!(reclaim(&wal), 0);
+        wal.begin_erasing_mostly_dead();
+        let copied_bytes: u64 = (0..100).take_while(|_| wal.is_erasing()).map(|_| reclaim(&wal)).sum();
+        assert_eq!((wal.is_erasing(), has_secret(&disk), copied_bytes > 0), (false, !is_erased, is_erased));
+        assert_eq!(bounds(&wal, OTHER).last_index, LogIndex(5));
+    }
+}
+
+#[test]
 fn damage_holds_up_an_erasure_only_while_its_entry_is_live() {
     let disk = FaultyDisk::new(1);
     let (wal, _) = open(&disk, true);
