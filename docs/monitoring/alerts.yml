@@ -113,6 +113,14 @@ groups:
           summary: A partition has needed compaction for more than an hour, and grows meanwhile
           description: Find it by `helix_compaction_state`, and read the node's log. If cleaner runs are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
 
+      - alert: HelixCompactionDisabled
+        expr: count by (job, instance) (helix_compaction_state{state="disabled"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Compacted topics are not compacted, and grow
+          description: Some node has `log.cleaner.enable=false`, which stops compaction on all. `helix-server cluster health` names it. Remove the setting there.
+
       - alert: HelixShareRecordsGivenUp
         expr: increase(helix_share_records_exhausted_total[1h]) > 0
         labels: {severity: warning}

@@ -23,6 +23,7 @@ tests:
       - {series: 'helix_certificate_expires_seconds{job="helix", instance="a", listener="SSL"}', values: 1200000x20}
       - {series: 'helix_panics_caught_total{job="helix", instance="a"}', values: 0x5 1x15}
       - {series: 'helix_compaction_delay_seconds{job="helix", instance="a"}', values: 3601x20}
+      - {series: 'helix_compaction_state{job="helix", instance="a", topic="t", partition="0", state="disabled"}', values: 1x20}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -42,6 +43,7 @@ tests:
           - {labels: '{alertname="HelixCertificateExpiresSoon"}', value: 1}
           - {labels: '{alertname="HelixPanic"}', value: 1}
           - {labels: '{alertname="HelixCompactionBehind"}', value: 1}
+          - {labels: '{alertname="HelixCompactionDisabled"}', value: 1}
 
   - name: an offline log directory is reported
     interval: 1m

@@ -344,17 +344,16 @@ impl Administrative for WriteTxnMarkersRequest {
     type Response = WriteTxnMarkersResponse;
 
     fn log_changes(&self, response: &WriteTxnMarkersResponse, client: &Client<'_>, _: &ClusterImage) {
-        for marker in &response.markers {
+        for (wanted, marker) in self.markers.iter().zip(&response.markers) {
             for topic in &marker.topics {
-                for aborted in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
-                    let (topic, partition) = (topic.name.as_str(), aborted.partition_index);
-                    log!(
-                        client,
-                        "hanging transaction aborted",
-                        topic,
-                        partition,
-                        producer_id = marker.producer_id.0
-                    );
+                for ended in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
+                    let (topic, partition) = (topic.name.as_str(), ended.partition_index);
+                    let producer_id = marker.producer_id.0;
+                    if wanted.transaction_result {
+                        log!(client, "hanging transaction committed", topic, partition, producer_id);
+                    } else {
+                        log!(client, "hanging transaction aborted", topic, partition, producer_id);
+                    }
                 }
             }
         }

@@ -94,11 +94,17 @@ async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> R
         (node, !broker.parts.leader_requests.standings(node, vec![view.group], until).await.is_empty())
     };
     let others = join_all(others.into_iter().map(ask)).await;
+    let group = view.group;
+    let ask_damage_end = move |node, offset| -> futures_util::future::BoxFuture<'_, _> {
+        Box::pin(async move {
+            crate::coordinator::node_call::Callee::new(broker, node).damage_end(group, offset).await?
+        })
+    };
     let _turn = broker.budgets().costly_search.acquire(1).await;
     broker
         .repairs()
         .snapshot_transfers()
-        .repair(view, &others, request)
+        .repair(view, &others, &ask_damage_end, request)
         .await
         .map_err(|error| error.to_string())
 }

@@ -1,7 +1,8 @@
-//! WriteTxnMarkers (key 27): lets an operator abort a hanging transaction in one partition (KIP-664).
+//! WriteTxnMarkers (key 27): lets an operator end a hanging transaction in one partition (KIP-664).
 //!
 //! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one
-//! has a coordinator that may still commit it elsewhere, so it is refused.
+//! has a coordinator that may still commit it elsewhere, so it is refused. So is a commit that no coordinator has
+//! decided.
 
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ pub(super) async fn handle(
         for topic in &marker.topics {
             for number in &topic.partition_indexes {
                 codes.push(
-                    abort(context, marker, &topic.name, *number)
+                    end(context, marker, &topic.name, *number)
                         .await
                         .map_or_else(|error| error.code(), |()| errors::NONE),
                 );
@@ -42,15 +43,12 @@ pub(super) async fn handle(
     Some(response)
 }
 
-async fn abort(
+async fn end(
     context: &Context,
     wanted: &WritableTxnMarker,
     topic: &str,
     number: i32,
 ) -> Result<(), ResponseError> {
-    if wanted.transaction_result {
-        return Err(ResponseError::InvalidRequest);
-    }
     let (broker, producer) =
         (context.broker(), Producer { id: wanted.producer_id.0, epoch: wanted.producer_epoch });
     let view = broker.leading_view(topic, number, -1)?;
@@ -59,7 +57,11 @@ async fn abort(
     let age_ms = broker.env().expiry_ms().saturating_sub(standing.since_ms);
     // In this order: a transaction that ends in between has got its marker, and then the one below ends
     // nothing.
-    if age_ms <= broker.config().transaction_max_timeout_ms.into()
+    if wanted.transaction_result {
+        if !context.transactions().has_committed(producer.id).await {
+            return Err(ResponseError::InvalidTxnState);
+        }
+    } else if age_ms <= broker.config().transaction_max_timeout_ms.into()
         && context.transactions().may_be_open(producer.id).await
     {
         tracing::warn!(
@@ -76,7 +78,7 @@ async fn abort(
     let marker = Marker {
         producer,
         coordinator_epoch: wanted.coordinator_epoch,
-        is_commit: false,
+        is_commit: wanted.transaction_result,
         number: Marker::BY_OPERATOR,
         first_offset: Some(hanging.first_offset),
     };

@@ -1,15 +1,16 @@
 //! What makes a cluster less safe than it looks: nodes that differ, and replicas that share a rack.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::Broker;
 use super::move_report::names;
 use crate::config::HostPort;
 use crate::config::agreement::{AllSettings, Difference};
 use crate::config::leader_racks::LeaderRacks;
-use crate::config::topic::LEADER_RACKS;
-use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::config::topic::{LEADER_RACKS, TopicConfig};
+use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_coordinated};
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 
@@ -25,6 +26,7 @@ impl Broker {
             let advice = "With the right DescribeConfigs on the cluster, you see which.".to_owned();
             all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
         }
+        all.extend(self.stopped_cleaner(&image));
         all.extend(self.shared_address(&image));
         all.extend(self.unfit_dead_letter_topics(sees_configs));
         for (name, users) in [(GROUPS_TOPIC, "Consumer groups"), (TRANSACTIONS_TOPIC, "Transactions")] {
@@ -36,6 +38,18 @@ impl Broker {
             all.extend(crowded_voters(&image).into_iter().chain(crowded_partitions(&image)));
         }
         all
+    }
+
+    fn stopped_cleaner(&self, image: &ClusterImage) -> Option<Warning> {
+        let config = self.config();
+        let is_left = |topic: &&Arc<TopicImage>| {
+            !is_coordinated(topic) && TopicConfig::resolve(&topic.configs, &config).compacts
+        };
+        (!config.cleaner_enable && image.topics().any(|topic| is_left(&topic))).then(|| Warning {
+            title: "Compacted topics are not compacted".to_owned(),
+            advice: "Some node has log.cleaner.enable=false, which counts for all. Remove that setting."
+                .to_owned(),
+        })
     }
 
     fn shared_address(&self, image: &ClusterImage) -> Option<Warning> {

@@ -7,7 +7,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Topics and applications", &["topics", "produce", "consume", "groups", "transactions", "schemas"]),
     ("Cluster administration", &["cluster", "node", "configs"]),
     ("Security", &["users", "user", "acls", "quotas"]),
-    ("Migration and recovery", &["mirror", "backup", "tier", "recover"]),
+    ("Migration and recovery", &["mirror", "backup", "tier", "recover", "export"]),
     ("Diagnostics", &["check", "doctor", "wal", "workload"]),
     ("Help and shell setup", &["completions", "man", "help"]),
 ];

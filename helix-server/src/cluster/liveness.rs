@@ -1,6 +1,6 @@
 //! Which of the other nodes this one reaches, and which run without being reached.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use helix_raft::{Liveness, ReplicaId};
@@ -20,6 +20,8 @@ const WITNESS_COUNTS_FOR: Duration = Duration::from_millis(2500);
 #[derive(Debug)]
 pub(crate) struct NodeLiveness {
     gone: RwLock<HashMap<ReplicaId, Gone>>,
+    /// The nodes that this process has heard at some time.
+    heard: RwLock<HashSet<ReplicaId>>,
     changed: watch::Sender<u64>,
 }
 
@@ -31,11 +33,19 @@ struct Gone {
     silent: bool,
     /// When another node last said that it reaches this one.
     witnessed: Option<Instant>,
+    /// For how long the node had been down before `since`, according to other nodes.
+    earlier: Option<Duration>,
+}
+
+impl Gone {
+    fn duration(&self) -> Duration {
+        self.witnessed.map_or(self.since.elapsed() + self.earlier.unwrap_or_default(), |at| at.elapsed())
+    }
 }
 
 impl Default for NodeLiveness {
     fn default() -> Self {
-        Self { gone: RwLock::default(), changed: watch::Sender::new(0) }
+        Self { gone: RwLock::default(), heard: RwLock::default(), changed: watch::Sender::new(0) }
     }
 }
 
@@ -75,8 +85,29 @@ impl NodeLiveness {
 
     /// For how long neither this node nor a third one has reached a node; `None` while it runs.
     pub(crate) fn down_for(&self, replica: ReplicaId) -> Option<Duration> {
-        let time = self.gone.read().get(&replica).map(|gone| gone.witnessed.unwrap_or(gone.since).elapsed());
+        let time = self.gone.read().get(&replica).map(Gone::duration);
         time.filter(|_| !self.is_running(replica))
+    }
+
+    /// The nodes that are down, each with the length of its outage. That is `None` if the outage began before
+    /// this process, and no other node has told when.
+    pub(crate) fn outages(&self) -> Vec<(ReplicaId, Option<Duration>)> {
+        let is_known = |disk, gone: &Gone| {
+            gone.earlier.is_some() || gone.witnessed.is_some() || self.heard.read().contains(disk)
+        };
+        let mut all = Vec::from_iter(
+            self.gone.read().iter().map(|(disk, it)| (*disk, is_known(disk, it).then(|| it.duration()))),
+        );
+        all.retain(|(disk, _)| !self.is_running(*disk));
+        all.sort_unstable();
+        all
+    }
+
+    /// Takes over the length of an outage that began before this process.
+    pub(crate) fn learn_outage(&self, replica: ReplicaId, length: Duration) {
+        if let Some(gone) = self.gone.write().get_mut(&replica) {
+            gone.earlier = Some(length.saturating_sub(gone.since.elapsed()));
+        }
     }
 
     /// Records that a third node reaches this one. Returns whether that is news: this node doesn't.
@@ -92,6 +123,11 @@ impl NodeLiveness {
     /// A receiver that is notified when a node comes or goes.
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
+    }
+
+    /// Records that this process has heard a node, so that it sees the beginning of its outages.
+    pub(crate) fn note_process(&self, replica: ReplicaId) {
+        self.heard.write().insert(replica);
     }
 
     /// Records whether heartbeats arrive from a node.
@@ -112,6 +148,7 @@ impl NodeLiveness {
             disconnected: false,
             silent: false,
             witnessed: None,
+            earlier: None,
         });
         change(gone);
         let after = gone.disconnected || gone.silent;

@@ -77,6 +77,11 @@ impl ClusterLink {
         all.map(|it| (it.node, it.control.sent_bytes + it.data.sent_bytes + it.bulk.sent_bytes))
     }
 
+    /// The bytes of all kinds that this node has got from each other one.
+    pub(crate) fn received_by_node(&self) -> Vec<(NodeId, u64)> {
+        self.peers.as_ref().map_or_else(Vec::new, |peers| peers.received_by_node())
+    }
+
     pub(crate) fn marks(&self) -> PeerMarks {
         self.peers.as_ref().map(|peers| peers.marks()).unwrap_or_default()
     }

@@ -12,6 +12,7 @@ mod confirm;
 pub mod connection;
 mod consume;
 pub mod doctor;
+mod export;
 pub mod failure;
 #[doc(hidden)]
 pub mod fuzzed;
@@ -105,6 +106,8 @@ pub enum Tool {
     Schemas(schemas::SchemasArgs),
     /// List the topics in tiered storage, and attach them to a new cluster
     Tier(tier::TierArgs),
+    /// List and export the records of a log directory without a node, also of one that a node refuses
+    Export(export::ExportArgs),
 }
 
 impl Tool {
@@ -117,6 +120,7 @@ impl Tool {
             Self::Mirror(args) => block_on(Box::pin(args.run())),
             Self::Schemas(args) => block_on(Box::pin(args.run())),
             Self::Tier(args) => block_on(Box::pin(args.run())),
+            Self::Export(args) => args.run(),
             Self::Backup(args) => block_on(Box::pin(args.run())),
         }
     }

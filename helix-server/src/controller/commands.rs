@@ -393,8 +393,8 @@ pub enum CommandError {
     /// A node registered with an incarnation lower than the recorded one.
     #[error(
         "node {node} registered with incarnation {got}, but {known} is recorded: its data directory was \
-         restored from an older copy without its latest votes; start the node with an empty data directory, \
-         and the other nodes will fill it"
+         restored from an older copy without its latest votes; start the node with a new, empty data directory, \
+         and the other nodes will fill it. Keep the old one: `helix-server export` reads its records"
     )]
     StaleIncarnation {
         /// The node.
@@ -407,7 +407,8 @@ pub enum CommandError {
     /// The disk has been replaced by another one.
     #[error(
         "this data directory (replica {replica}) of node {node} has been replaced by another one in the \
-         cluster: start the node with that one, or with an empty one"
+         cluster: start the node with that one, or with a new, empty one. Keep this one: \
+         `helix-server export` reads its records"
     )]
     DiskRetired {
         /// The node.
@@ -418,7 +419,8 @@ pub enum CommandError {
     /// Another process with the same incarnation has registered.
     #[error(
         "start {incarnation} of this data directory of node {node} was another process: it was restored from a \
-         copy without its latest votes; start the node with an empty data directory, and the other nodes will fill it"
+         copy without its latest votes; start the node with a new, empty data directory, and the other nodes will \
+         fill it. Keep the old one: `helix-server export` reads its records"
     )]
     RestoredCopy {
         /// The node.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use helix_raft::GroupId;
+use helix_raft::{GroupId, ReplicaId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -84,6 +84,14 @@ pub(crate) enum NodeCall {
     Access(Returns<NodeAccess>),
     /// Carries bytes without a meaning, so that the caller learns how long they take.
     Probe(String, Returns<()>),
+    /// Asks for how long the nodes have been down that the node misses.
+    Outages(Returns<Vec<(ReplicaId, Option<Duration>)>>),
+    /// Asks where the readable part of a compacted partition would go on, if this offset is corrupt there.
+    DamageEnd(GroupId, i64, Returns<Option<i64>>),
+    /// Asks for so many bytes without a meaning.
+    FetchProbe(u32, Returns<String>),
+    /// Asks the coordinator of this partition whether it has committed the last transaction of this producer.
+    HasCommitted(Member, i64, Returns<bool>),
 }
 
 /// What a node asks another one for the console.
@@ -128,8 +136,17 @@ impl NodeCall {
             | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
             Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
             Self::Probe(..) => Protocol::PROBES,
+            Self::Outages(_) | Self::DamageEnd(..) | Self::FetchProbe(..) | Self::HasCommitted(..) => {
+                Protocol::RECOVERY
+            }
         }
     }
+}
+
+pub(crate) const MAX_PROBE_BYTES: u32 = 4 << 20;
+
+pub(crate) fn probe_payload(bytes: u32) -> String {
+    " ".repeat(bytes.min(MAX_PROBE_BYTES) as usize)
 }
 
 /// The response to [`NodeCall::Unread`].
@@ -228,8 +245,24 @@ impl<'a> Callee<'a> {
         self.ask(NodeCall::Access).await
     }
 
-    pub(crate) async fn probe(self, bytes: usize, limit: Duration) -> Option<()> {
-        Self { timeout: limit, ..self }.ask(|it| NodeCall::Probe(" ".repeat(bytes), it)).await
+    pub(crate) async fn send_probe(self, bytes: u32, limit: Duration) -> Option<()> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Probe(probe_payload(bytes), it)).await
+    }
+
+    pub(crate) async fn fetch_probe(self, bytes: u32, limit: Duration) -> Option<()> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::FetchProbe(bytes, it)).await.map(drop)
+    }
+
+    pub(crate) async fn has_committed(self, partition: Member, producer_id: i64) -> Option<bool> {
+        self.ask(|it| NodeCall::HasCommitted(partition, producer_id, it)).await
+    }
+
+    pub(crate) async fn outages(self) -> Option<Vec<(ReplicaId, Option<Duration>)>> {
+        self.ask(NodeCall::Outages).await
+    }
+
+    pub(crate) async fn damage_end(self, group: GroupId, offset: i64) -> Option<Option<i64>> {
+        self.ask(|it| NodeCall::DamageEnd(group, offset, it)).await
     }
 
     pub(crate) async fn records_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, i64)>> {

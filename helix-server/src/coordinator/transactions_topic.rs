@@ -14,7 +14,7 @@ use super::transactions::call::{
     Answer, Filter, Join, Markers, Origin, Request, TransactionCall, TransactionError,
 };
 use super::transactions::space::Limits;
-use super::transactions::state::Member;
+use super::transactions::state::{Member, Phase};
 use super::transactions::{Retention, Transactions};
 use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
@@ -102,10 +102,32 @@ impl TransactionCoordinators {
 
     /// The same for one coordinator on this node.
     pub(crate) async fn may_be_open_here(&self, partition: &Member, producer_id: i64) -> bool {
+        let phases = self.phases_here(partition, producer_id).await;
+        phases.is_none_or(|phases| phases.into_iter().any(Phase::is_open))
+    }
+
+    /// Whether a coordinator confirms that it has committed the last transaction of this producer.
+    pub(crate) async fn has_committed(&self, producer_id: i64) -> bool {
+        let (broker, Some(topic)) = (self.broker(), self.topic_image()) else { return false };
+        let ask = async |partition: Member| match broker.running_leader(partition.group) {
+            Some(node) if node == broker.node() => self.has_committed_here(&partition, producer_id).await,
+            Some(node) => Callee::new(broker, node).has_committed(partition, producer_id).await == Some(true),
+            None => false,
+        };
+        join_all((0..).map_while(|number| Member::of(&topic, number)).map(ask)).await.contains(&true)
+    }
+
+    /// The same for one coordinator on this node.
+    pub(crate) async fn has_committed_here(&self, partition: &Member, producer_id: i64) -> bool {
+        let phases = self.phases_here(partition, producer_id).await;
+        phases.is_some_and(|phases| phases.contains(&Phase::Complete { is_commit: true }))
+    }
+
+    async fn phases_here(&self, partition: &Member, producer_id: i64) -> Option<Vec<Phase>> {
         let filter = Filter { producer_ids: Some([producer_id].into()), ..Filter::default() };
         let call = |reply| TransactionCall::List(filter, reply);
-        let listed = self.call_partition_confirmed(partition.partition as usize, call).await;
-        listed.map_or(true, |listed| listed.iter().any(|id| id.phase.is_open()))
+        let listed = self.call_partition_confirmed(partition.partition as usize, call).await.ok()?;
+        Some(listed.iter().map(|id| id.phase).collect())
     }
 
     /// Whether the producer has given up this connection, as far as a coordinator on this node knows.

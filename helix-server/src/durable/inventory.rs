@@ -60,7 +60,7 @@ pub(crate) fn check(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<L
     }
     let advice = format!(
         "{loss}, and this node may have the only replica of a partition. Put back what was taken from wal/. If that \
-         is lost, create the file `{ACCEPT_FILE}` in the data directory and start again: records that only this node \
+         is lost or corrupt, create the file `{ACCEPT_FILE}` in the data directory and start again: records that only this node \
          had are then LOST"
     );
     Err(io::Error::new(io::ErrorKind::NotFound, advice))

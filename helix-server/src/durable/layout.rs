@@ -9,6 +9,7 @@
 //! DIR/wal/        the segments of the log
 //! DIR/inventory   which segments the log must have
 //! DIR/sole-replicas  whether only this node has some records
+//! DIR/partitions  the topic and number of each log, for `helix-server export`
 //! DIR/peer-marks  how far the disks of the other nodes have come
 //! DIR/retired     the ids of the log directories that were given up or removed
 //! DIR/ballast     space for a start on a full disk

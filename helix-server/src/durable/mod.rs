@@ -11,6 +11,7 @@ pub mod founded;
 pub mod inventory;
 pub mod layout;
 pub(crate) mod lost_ends;
+pub mod partition_names;
 pub(crate) mod scrub_cursor;
 pub mod secondary;
 pub mod start;

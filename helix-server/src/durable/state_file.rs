@@ -28,7 +28,8 @@ pub enum StartError {
     /// The file is damaged, or from a newer version.
     #[error(
         "can't use the state file: {0}; if the file can't be restored, move the data directory away: \
-         the node then starts with a blank disk, as a new replica"
+         the node then starts with a blank disk, as a new replica. Keep the old directory: \
+         `helix-server export` reads its records"
     )]
     Decode(#[from] DecodeStateError),
     /// It belongs to another node.

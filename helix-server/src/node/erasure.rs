@@ -1,7 +1,7 @@
 //! Lets the WAL erase what topics with a `max.compaction.lag.ms` have removed. People use it as a deadline.
 //!
 //! An erasure copies the records of all topics that share a segment with removed ones. So partitions wait for
-//! each other.
+//! each other. Once a day, the WAL also erases all segments that are mostly dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +21,8 @@ use crate::partition::table::PartitionTable;
 
 /// The pause between two erasures, unless `segment.ms` is shorter.
 const MAX_PERIOD: Duration = Duration::from_secs(86_400);
+/// The first erasure of mostly dead segments comes early, because a node may never run for a whole day.
+const FIRST_SWEEP_AFTER: Duration = Duration::from_secs(600);
 /// Others don't wait for an erasure that has copied nothing for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(45);
 const WARN_AFTER: Duration = Duration::from_secs(600);
@@ -47,6 +49,8 @@ pub(super) struct Erasures {
     /// By period, the erasures that are more recent than it.
     recent: BTreeMap<Duration, Instant>,
     running: Option<Running>,
+    /// When the mostly dead segments are due.
+    sweep_at: Instant,
 }
 
 impl Erasures {
@@ -59,7 +63,14 @@ impl Erasures {
             .iter()
             .map(|group| (*group, Watched { period: Duration::ZERO, has_removed: true }))
             .collect_map();
-        Self { directory, stored, watched, recent: BTreeMap::new(), running: None }
+        Self {
+            directory,
+            stored,
+            watched,
+            recent: BTreeMap::new(),
+            running: None,
+            sweep_at: Instant::now() + FIRST_SWEEP_AFTER,
+        }
     }
 
     /// Leaves the next process what it has to erase. After a failure, the next call tries again.
@@ -85,6 +96,10 @@ impl Erasures {
         self.watch(wal, partitions);
         if self.must_wait(wal) {
             return;
+        }
+        if Instant::now() >= self.sweep_at {
+            self.sweep_at = Instant::now() + MAX_PERIOD;
+            wal.begin_erasing_mostly_dead();
         }
         self.recent.retain(|period, at| at.elapsed() < *period);
         let is_due = |it: &Watched| it.has_removed && !self.recent.contains_key(&it.period);

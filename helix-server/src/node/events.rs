@@ -186,6 +186,7 @@ impl PeerEvents for NodeEvents {
                 self.shards.peer_liveness(replica, liveness);
             }
             HeartbeatEvent::Incarnation(replica, incarnation) => {
+                self.liveness.note_process(replica);
                 self.shards.peer_incarnation(replica, incarnation);
             }
         }

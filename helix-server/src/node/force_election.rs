@@ -7,8 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use helix_raft::{GroupId, ReplicaId};
 
 use super::force_repair;
-use super::takeover::given_up;
-use super::takeover::{Hosted, forced};
+use super::takeover::{Hosted, forced, given_up, history};
 use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
@@ -18,7 +17,7 @@ use crate::controller::takeover_rules::Standing;
 use crate::coordinator::schema_registry::note_possible_loss;
 use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
-use crate::shard::mailbox::ReplicaStatus;
+use crate::shard::mailbox::{Damage, ReplicaStatus};
 
 /// The command names the rest when it runs on their nodes.
 const MAX_NAMED_ELSEWHERE: usize = 100;
@@ -52,16 +51,15 @@ impl Recovery {
         let hosted = Hosted::all(&broker, &image, me);
         let running = running_disks(&broker, &image);
         let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
-        let held_back =
-            if request.force { unprepared_registry(&broker, &image, selected.as_ref()).await } else { None };
-        for status in standings(&broker, selected.as_ref(), request.force, held_back).await {
+        let (statuses, mut held_back) = standings(&broker, &image, selected.as_ref(), request.force).await;
+        for status in statuses {
             let mut report = report(&image, &hosted, &status);
-            if held_back == Some(status.group) {
-                reports.insert(
-                    status.group,
-                    GroupReport { forced: Some(Forced::Refused(METADATA_FIRST.to_owned())), ..report },
-                );
+            if let Some(reason) = held_back.remove(&status.group) {
+                reports.insert(status.group, GroupReport { forced: Some(Forced::Refused(reason)), ..report });
                 continue;
+            }
+            if request.force && report.waits() {
+                report.name += &remark_on_history(&broker, status.group);
             }
             if let Some(partition) = hosted.get(&status.group) {
                 attend_to_disks(&broker, &request, partition, &status, &mut report).await;
@@ -88,19 +86,7 @@ impl Recovery {
         if request.force {
             let forcing = forced::Request { broker: &broker, image: &image, me };
             for (group, outcome) in take_over(&forcing, &request.groups, &hosted, &running, stranded).await {
-                let Some(report) = reports.get_mut(&group) else { continue };
-                if let Some(history) = broker
-                    .image()
-                    .attachments()
-                    .get(&group)
-                    .filter(|_| outcome == Forced::TookOver && report.last_index == 0)
-                {
-                    report.name += &format!(
-                        " (continues at offset {}, after its history in the store; reset groups that are further)",
-                        history.end()
-                    );
-                }
-                report.forced = Some(outcome);
+                reports.entry(group).and_modify(|report| report.forced = Some(outcome));
             }
         }
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
@@ -117,7 +103,10 @@ async fn attend_to_disks(
     status: &ReplicaStatus,
     report: &mut GroupReport,
 ) {
-    if let Some(damage) = status.damage.filter(|_| broker.running_leader(status.group).is_none()) {
+    // The election that was just forced may have ended already.
+    let counts =
+        |damage: &Damage| *damage == Damage::LostEnd || broker.running_leader(status.group).is_none();
+    if let Some(damage) = status.damage.filter(counts) {
         report.led_by = None;
         return force_repair::answer(broker, request, partition, damage, report).await;
     }
@@ -134,34 +123,42 @@ async fn attend_to_disks(
 async fn unprepared_registry(
     broker: &Broker,
     image: &ClusterImage,
-    selected: Option<&BTreeSet<GroupId>>,
+    waiting: &BTreeSet<GroupId>,
 ) -> Option<GroupId> {
     let topic = image.topic_named(SCHEMAS_TOPIC).filter(|it| it.is_registry())?;
-    let group = Some(topic.partitions[0].group).filter(|it| selected.is_none_or(|all| all.contains(it)))?;
-    broker
-        .parts
-        .shards
-        .standings(Some(&[group].into()), false)
-        .await
-        .pop()
-        .filter(|it| it.leader.is_none())?;
+    let group = Some(topic.partitions[0].group).filter(|it| waiting.contains(it))?;
     (broker.live_leader(METADATA_GROUP).is_none() || note_possible_loss(broker, topic).await.is_err())
         .then_some(group)
 }
 
+/// Also forces the elections if that is wanted. Returns why some groups must not be forced yet.
 async fn standings(
     broker: &Broker,
+    image: &ClusterImage,
     selected: Option<&BTreeSet<GroupId>>,
     force: bool,
-    held_back: Option<GroupId>,
-) -> Vec<ReplicaStatus> {
+) -> (Vec<ReplicaStatus>, BTreeMap<GroupId, String>) {
     let shards = &broker.parts.shards;
-    let mut all = shards.standings(selected, force && held_back.is_none()).await;
-    if let Some(held_back) = held_back {
-        let others = all.extract_if(.., |it| it.group != held_back).map(|it| it.group).collect();
-        all.extend(shards.standings(Some(&others), force).await);
+    let mut all = shards.standings(selected, false).await;
+    if !force {
+        return (all, BTreeMap::new());
     }
-    all
+    let mut waiting = BTreeSet::from_iter(all.iter().filter(|it| it.leader.is_none()).map(|it| it.group));
+    let mut held_back = BTreeMap::from_iter(history::attach(broker, &waiting).await);
+    let registry = unprepared_registry(broker, image, &waiting).await;
+    held_back.extend(registry.map(|group| (group, METADATA_FIRST.to_owned())));
+    waiting.retain(|group| !held_back.contains_key(group));
+    all.retain(|it| !waiting.contains(&it.group));
+    all.extend(shards.standings(Some(&waiting), true).await);
+    (all, held_back)
+}
+
+/// Empty unless the store has more of a partition than this node.
+fn remark_on_history(broker: &Broker, group: GroupId) -> String {
+    let end = broker.image().attachments().get(&group).map(|history| history.end());
+    end.filter(|end| *end > history::log_end(broker, group)).map_or_else(String::new, |end| {
+        format!(" (continues at offset {end}, after its history in the store; reset groups that are further)")
+    })
 }
 
 /// Waiting loses nothing, so only a request that names the topic gives up a node that is down.

@@ -29,6 +29,27 @@ use crate::watch;
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed attempt to complete the registration.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Pause after the records of an unknown topic could not be saved.
+const SAVE_PAUSE: Duration = Duration::from_secs(30);
+
+/// The metadata has lost the creation of a topic whose logs this node has. They are deleted once their group
+/// ids are skipped.
+async fn save_unknown_logs(parts: &Parts, last_stored: GroupId) {
+    let image = parts.image.load_full();
+    if image.was_allocated(last_stored) {
+        return;
+    }
+    let files = parts.shards.sole_replicas().await;
+    for file in files.into_iter().filter(|file| !image.was_allocated(file.group())).map(Arc::new) {
+        loop {
+            let file = Arc::clone(&file);
+            if parts.env.spawn_blocking(move || file.write()).await.unwrap_or(false) {
+                break;
+            }
+            tokio::time::sleep(SAVE_PAUSE).await;
+        }
+    }
+}
 
 /// What the node says of itself.
 #[derive(Clone)]
@@ -84,6 +105,7 @@ impl Registration {
         let current = engine.is_current.clone().wait_for(|is_current| *is_current).await;
         let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
         current.map_err(ended)?;
+        save_unknown_logs(parts, self.last_stored).await;
         while let Some(command) = self.missing(&parts.image.load_full()) {
             self.add(command).await;
         }

@@ -79,7 +79,10 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
     let (env, me) = (broker.env(), engine.me.replica);
     let arbitrating = (Arc::clone(broker), Arc::clone(&engine.votes_due));
     [
-        env.start_restarting_job(Job::ReachabilityCheck, Arc::clone(broker), cut_links::ask),
+        env.start_restarting_job(Job::ReachabilityCheck, Arc::clone(broker), |broker| async move {
+            futures_util::future::join(super::outages::learn(&broker), cut_links::ask(Arc::clone(&broker)))
+                .await;
+        }),
         env.start_restarting_job(Job::LeaderAnnouncements, Arc::clone(broker), announcements::compare),
         env.start_restarting_job(Job::ReplicaRecovery, Arc::clone(broker), move |broker| {
             takeover::automatic::run(broker, me)
@@ -93,7 +96,7 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
 }
 
 /// Starts the jobs for tiered storage and the log directories.
-fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 5] {
+fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6] {
     let env = broker.env();
     let tiering = (Arc::clone(&engine.tier), broker.parts.shards.clone(), engine.repairs.clone());
     [
@@ -103,6 +106,7 @@ fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 5] {
         env.start_restarting_job(Job::ObjectDeletion, Arc::clone(broker), object_deletion::run),
         env.start_job(Job::LogDirMoves, dir_moves::run(Arc::clone(broker))),
         env.start_restarting_job(Job::LogDirRecovery, Arc::clone(broker), refill::run),
+        env.start_restarting_job(Job::RecoveryFiles, Arc::clone(broker), super::partition_names::run),
         env.start_restarting_job(Job::FullDiskRetention, Arc::clone(broker), |broker| async move {
             broker.trim_while_full().await;
         }),

@@ -50,6 +50,7 @@ pub(crate) enum Condition {
     ClockWrong,
     RecordsDamaged,
     RecordsLost,
+    LoneReplicaWaits,
     ClockStepped,
     StoreUnusable,
     StoreNotOwned,
@@ -60,7 +61,7 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -71,6 +72,7 @@ impl Condition {
         Self::ClockWrong,
         Self::RecordsDamaged,
         Self::RecordsLost,
+        Self::LoneReplicaWaits,
         Self::ClockStepped,
         Self::StoreUnusable,
         Self::StoreNotOwned,
@@ -100,6 +102,7 @@ impl Condition {
             }
             Self::RecordsDamaged => ("records_damaged", Fitness::Fit, "has damaged records"),
             Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster may have lost"),
+            Self::LoneReplicaWaits => ("lone_replica_waits", Fitness::Fit, "refuses writes to lone replicas"),
             Self::ClockStepped => ("clock_stepped", Fitness::Fit, "has a clock that has jumped"),
             // An unusable store costs the node only its tiered partitions.
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the store of tiered topics"),
@@ -120,7 +123,10 @@ impl Condition {
             advice: advice.into(),
             fitness,
             is_fault: fitness.is_sick()
-                || matches!(self, Self::RecordsDamaged | Self::LogDirOffline | Self::LogDirFull),
+                || matches!(
+                    self,
+                    Self::RecordsDamaged | Self::LoneReplicaWaits | Self::LogDirOffline | Self::LogDirFull
+                ),
         }
     }
 }

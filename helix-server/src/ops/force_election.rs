@@ -311,8 +311,14 @@ fn is_hopeless(report: &GroupReport, forced: &RecoverResponse) -> bool {
 
 /// Whether a group waits for an offline log directory, or for a node that may repair its corruption.
 fn needs_disk(report: &GroupReport, forced: &RecoverResponse) -> bool {
-    let was_refused = earlier(report, forced).is_some_and(GroupReport::is_refused);
-    report.is_refused() && !report.needs_takeover && (was_refused || report.replica.in_service())
+    let before = earlier(report, forced);
+    let was_refused = before.is_some_and(GroupReport::is_refused);
+    // An only replica shows its advice until the forced election has ended.
+    let is_elected = report.voters == 1
+        && before.is_some_and(|it| it.forced == Some(Forced::Begun) && it.replica.in_service());
+    report.is_refused()
+        && !report.needs_takeover
+        && (was_refused || (report.replica.in_service() && !is_elected))
 }
 
 /// The report on the same group in an earlier response. Responses list their groups in order.

@@ -9,6 +9,7 @@ use super::history::{ATTACHED, History};
 use super::mirrored::MirrorEntry;
 use super::producers::ProducerBatch;
 use super::segments::TIERED;
+use super::transactions::Transactions;
 use super::view::TailEntry;
 use super::{Partition, retention, slices};
 use crate::entry::{Command, EntryTag};
@@ -91,6 +92,14 @@ impl Partition {
         // Consumers that know earlier epochs then continue where they are, at most at the end of the history.
         self.epochs = EpochCache::new();
         self.record_epoch(term, end);
+        // The store has only decided transactions, and the producers have gone on since this log ended.
+        let previous_end = self.view.high_watermark();
+        if self.view.transactions().first_unstable().is_some() {
+            *self.view.transactions() = Transactions::default().restored_at(end);
+        }
+        if previous_end > 0 {
+            self.producers.note_loss(previous_end);
+        }
         self.view.reset(log_start, end);
     }
 

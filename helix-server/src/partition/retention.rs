@@ -98,7 +98,7 @@ impl Partition {
 }
 
 /// Decodes the offset of a log start entry.
-pub(super) fn decode_log_start(mut bytes: &[u8]) -> Option<i64> {
+pub(crate) fn decode_log_start(mut bytes: &[u8]) -> Option<i64> {
     bytes.try_get_i64().ok()
 }
 

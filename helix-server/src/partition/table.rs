@@ -54,6 +54,10 @@ impl PartitionTable {
         }
     }
 
+    pub(crate) fn lone_replicas(&self) -> Vec<GroupId> {
+        self.lone.read().iter().copied().collect()
+    }
+
     pub(crate) fn has_lone_replicas(&self) -> bool {
         !self.lone.read().is_empty()
     }

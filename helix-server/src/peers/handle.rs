@@ -260,6 +260,11 @@ impl PeersHandle {
         self.context.roster.links().iter().map(|link| link.status()).collect()
     }
 
+    pub(crate) fn received_by_node(&self) -> Vec<(NodeId, u64)> {
+        let links = self.context.roster.links();
+        links.iter().map(|link| (link.node, link.received_bytes.load(Ordering::Relaxed))).collect()
+    }
+
     /// Number of messages dropped because their receiver is unknown, or sender or receiver do not match the
     /// connection.
     #[must_use]

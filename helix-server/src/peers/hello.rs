@@ -46,8 +46,10 @@ impl Protocol {
     pub const ADMINISTRATION: Self = Self(15);
     /// Adds probes of the speed of a link.
     pub const PROBES: Self = Self(16);
+    /// Adds probes in the other direction, and the questions of a recovery.
+    pub const RECOVERY: Self = Self(17);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::PROBES;
+    pub const NEWEST: Self = Self::RECOVERY;
 }
 
 /// The format of a hello and of its response.

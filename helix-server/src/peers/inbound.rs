@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -268,7 +268,9 @@ async fn receive(
     };
     let reader = PeerFrameReader::new(stream, buffer_bytes, limit);
     let (reassembly, batch) = (&link.reassembly[number], Vec::new());
-    let mut connection = Connection { context: &context, reassembly, identity, lane, reader, batch };
+    let received_bytes = &link.received_bytes;
+    let mut connection =
+        Connection { context: &context, reassembly, received_bytes, identity, lane, reader, batch };
     let ended = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => Ok(()),
@@ -293,6 +295,7 @@ async fn receive(
 struct Connection<'a> {
     context: &'a PeerContext,
     reassembly: &'a Mutex<Reassembly>,
+    received_bytes: &'a AtomicU64,
     identity: Identity,
     lane: Lane,
     reader: PeerFrameReader<PeerStream>,
@@ -302,6 +305,7 @@ struct Connection<'a> {
 impl Connection<'_> {
     async fn run(&mut self) -> Result<(), InboundError> {
         while let Some(header) = self.reader.header().await? {
+            self.received_bytes.fetch_add(header.body_length as u64, Ordering::Relaxed);
             if matches!(header.kind, FrameKind::Payloads | FrameKind::UserCall) {
                 self.with_reassembly(|reassembly| reassembly.begin_frame(Instant::now()));
             }

@@ -74,6 +74,8 @@ pub(super) struct Link {
     connecting: Budget,
     /// Received messages that came in parts, for each stream of the other node.
     pub(super) reassembly: [Mutex<Reassembly>; MAX_STREAMS],
+    /// A frame counts once it begins to arrive.
+    pub(super) received_bytes: AtomicU64,
 }
 
 /// Names one connection of a link: its lane and its stream.
@@ -160,6 +162,7 @@ impl Link {
             connecting: Budget::new(1),
             choice: StreamChoice::new(streams),
             reassembly: std::array::from_fn(|_| Mutex::new(Reassembly::new())),
+            received_bytes: AtomicU64::new(0),
         }
     }
 

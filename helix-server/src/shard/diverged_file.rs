@@ -46,9 +46,21 @@ impl DivergedFile {
             Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
         });
         let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
-        let replica =
-            Salvage { wal, group, view: None, stored_section: Arc::default(), topic, partition, after: None };
+        let replica = Salvage {
+            wal,
+            group,
+            view: None,
+            stored_section: Arc::default(),
+            stored_log_start: 0,
+            topic,
+            partition,
+            after: None,
+        };
         Self { replica, directory, free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes }
+    }
+
+    pub(crate) const fn group(&self) -> GroupId {
+        self.replica.group
     }
 
     /// Like [`Self::write`], if a takeover since the end of the log may have been forced. `last` is the

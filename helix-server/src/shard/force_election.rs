@@ -35,7 +35,7 @@ impl Shard {
         let vote = self.context.image.load().arbiter().vote_in(group);
         let is_admitted = vote.is_none_or(|it| it.admits(self.context.me, last_term));
         let damage =
-            (self.is_only_replica(group) && self.may_have_lost_end(group)).then_some(Damage::LostEnd);
+            (self.may_have_only_copy(group) && self.may_have_lost_end(group)).then_some(Damage::LostEnd);
         let forced = (force && leader.is_none()).then(|| self.force_election(group));
         let replica = if status.recovering { ReplicaState::Recovering } else { ReplicaState::Sound };
         Some(ReplicaStatus {

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use helix_raft::{GroupId, Index};
+use helix_raft::{GroupId, Index, Snapshot};
 use helix_wal::Durability;
 
 use super::checkpoint::checkpoint_record;
@@ -13,6 +13,7 @@ use super::entries::snapshot_record;
 use super::mailbox::ShardMessage;
 use super::replica::Machine;
 use crate::controller::commands::METADATA_GROUP;
+use crate::entry::Command;
 use crate::invariant::impossible;
 use crate::levels::Level;
 use crate::partition::clean_section::CleanSection;
@@ -21,6 +22,8 @@ use crate::partition::clean_section::CleanSection;
 const SEGMENT_BYTES_PER_COMMAND: u64 = 8 << 10;
 /// ... and a partition lists at least 1,024 aborted transactions.
 const SEGMENT_BYTES_PER_ABORT: u64 = 128 << 10;
+/// A single node keeps one part in so many of those entries after a trim.
+const KEPT_PARTS: u64 = 16;
 /// Each election adds an entry to a log without records, where retention finds nothing to remove.
 const MAX_BARE_ENTRIES: u64 = 64;
 
@@ -46,6 +49,7 @@ impl Shard {
             Machine::Metadata(_) if entries > max_entries && self.may_trim_metadata() => {
                 return self.trim_metadata_log();
             }
+            Machine::Metadata(_) if entries > max_entries => return self.trim_behind_image(max_entries),
             Machine::Metadata(_) => return,
         };
         if view.marker_windows().expire() {
@@ -75,29 +79,53 @@ impl Shard {
         }
     }
 
-    /// A single node keeps its entries: nothing else could replace a damaged image.
+    /// Whether another node could replace a damaged image.
     fn may_trim_metadata(&self) -> bool {
         let image = self.context.image.load();
         image.levels().helix() >= Level::HISTORY && image.brokers().count() > 1
     }
 
+    /// A single node keeps an earlier image and the entries since, so it can rebuild a corrupt image.
+    fn trim_behind_image(&mut self, max_entries: u64) {
+        let Some(replica) = self.replicas.get_mut(METADATA_GROUP) else { return };
+        let (starts_after, applied) = (replica.starts_after, replica.applied());
+        match replica.earlier_image.take().filter(|it| it.index > starts_after) {
+            Some(earlier) if applied.0 - earlier.index.0 > max_entries / KEPT_PARTS => {
+                self.begin_metadata_at(&earlier);
+            }
+            Some(earlier) => replica.earlier_image = Some(earlier),
+            None => {
+                let image = self.metadata_snapshot().map(Box::new);
+                self.replicas
+                    .get_mut(METADATA_GROUP)
+                    .into_iter()
+                    .for_each(|it| it.earlier_image.clone_from(&image));
+            }
+        }
+    }
+
     /// A follower that is behind gets the image instead of the entries.
     pub(super) fn trim_metadata_log(&mut self) {
-        let group = METADATA_GROUP;
-        let Some(replica) = self.replicas.get(group) else { return };
+        if let Some(snapshot) = self.metadata_snapshot() {
+            self.begin_metadata_at(&snapshot);
+        }
+    }
+
+    fn metadata_snapshot(&self) -> Option<Snapshot<Command>> {
+        let replica = self.replicas.get(METADATA_GROUP)?;
         let (index, offset) = (replica.applied(), replica.track.committed_offset());
-        let Some(term) = self.raft.term_at(group, index) else { return };
-        let Some((snapshot, checkpoint)) =
-            self.snapshot_at(group, index, term, offset).zip(self.checkpoint_of(group))
-        else {
-            return;
-        };
+        self.snapshot_at(METADATA_GROUP, index, self.raft.term_at(METADATA_GROUP, index)?, offset)
+    }
+
+    fn begin_metadata_at(&mut self, snapshot: &Snapshot<Command>) {
+        let (group, index, term) = (METADATA_GROUP, snapshot.index, snapshot.term);
+        let Some(checkpoint) = self.checkpoint_of(group) else { return };
         let Some(replica) = self.replicas.get_mut(group) else {
             return impossible!("taking a snapshot has closed the metadata group");
         };
-        (replica.starts_after, replica.checkpointed) = (index, index);
-        // No entries are left to rebuild the image from, so it is stored twice.
-        let records = vec![snapshot_record(group, &snapshot), checkpoint_record(group, replica, &checkpoint)];
+        (replica.starts_after, replica.checkpointed) = (index, replica.applied());
+        // Either image is enough for a start.
+        let records = vec![snapshot_record(group, snapshot), checkpoint_record(group, replica, &checkpoint)];
         tracing::info!(%index, "trimming the log of the metadata");
         let shards = self.context.shards.clone();
         self.context.dir(group).append(records, Durability::Synced, move |result| match result {

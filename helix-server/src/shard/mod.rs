@@ -47,6 +47,7 @@ mod replicas;
 mod reset;
 mod room;
 pub mod stage;
+pub(crate) mod stopped_dir;
 mod tails;
 mod takeover;
 pub(crate) mod throttle;

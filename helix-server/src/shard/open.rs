@@ -144,7 +144,9 @@ impl Shard {
             Ok(None) if may_be_lost => self.open_without_log(group, prepared),
             Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
             Ok(Some(index)) if is_sole_voter && group == METADATA_GROUP => Err(format!(
-                "entry {index} is damaged and no other replica has it: nothing after it can be applied"
+                "entry {index} is damaged and no other replica has it: nothing after it can be applied. Save the \
+                 records with `helix-server export --data-dir DIR --to FOLDER`, and start with an empty data \
+                 directory. Then restore a backup, or produce the saved records"
             )),
             Err(Unreadable::NotNow(index)) => self.await_repair(group, recovered, index),
             Ok(Some(index)) if at_damage == AtDamage::Wait => self.await_repair(group, recovered, index),
@@ -374,6 +376,7 @@ impl Shard {
                 .map(|log| log.start_offset)
                 .unwrap_or_default(),
             transferred: None,
+            earlier_image: None,
             checkpointed: options.committed,
             applied_term: Term::ZERO,
             announced: None,
@@ -490,7 +493,8 @@ fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, Str
         // The replica may have voted in a later term. Voting again as the same replica could elect two leaders.
         StoredVote::Unknown => {
             Err("the votes file does not show how this replica has voted, so it must not vote again \
-             under its replica id; give the node an empty data directory"
+             under its replica id; give the node a new data directory. Keep the old one: \
+             `helix-server export` reads its records"
                 .to_owned())
         }
     }

@@ -32,6 +32,8 @@ pub(super) struct Replica {
     pub(super) start_offset: Offset,
     /// The clean section for the snapshot at this index, while the Raft core decides on that snapshot.
     pub(super) transferred: Option<(Index, CleanSection)>,
+    /// The image with which the metadata log of a single node will begin after its next trim.
+    pub(super) earlier_image: Option<Box<helix_raft::Snapshot<crate::entry::Command>>>,
     /// The index of the last checkpoint handed to the WAL.
     pub(super) checkpointed: Index,
     /// The term of the last applied entry.

@@ -137,6 +137,10 @@ impl Due {
         if self.view.leadership().epoch != epoch {
             return Ok(());
         }
+        // Otherwise a power failure of all nodes could take entries whose offsets the store has.
+        if history.end() > self.state.end {
+            tier.dirs.of(&self.view).sync().await.map_err(|error| error.to_string())?;
+        }
         let (version, description) = self.next(tier, history)?;
         let end = description.attachment.end();
         tier.remote

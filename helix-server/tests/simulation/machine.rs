@@ -487,6 +487,15 @@ impl Machine {
         self.damage_near(wanted, |_, at| at..at + 1);
     }
 
+    /// Changes only the last place of each file that has these bytes.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn damage_last(&self, wanted: &[u8]) {
+        self.damage_near(wanted, |file, at| {
+            let is_last = file[at as usize + 1..].windows(wanted.len()).all(|found| found != wanted);
+            at..at + u64::from(is_last)
+        });
+    }
+
     /// Changes so many bytes in the header of each frame that has these bytes.
     pub(crate) fn damage_header(&self, wanted: &[u8], bytes: u64) {
         self.damage_near(wanted, |file, at| {

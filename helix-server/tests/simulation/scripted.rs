@@ -14,6 +14,7 @@ mod metadata;
 mod missing_data;
 mod moves;
 mod pairs;
+mod quiet_nodes;
 mod returning_dirs;
 mod scaling;
 mod schemas;

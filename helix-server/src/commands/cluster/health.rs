@@ -13,7 +13,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
 use crate::config::tiering::is_true;
 use crate::config::topic::ISR_SHRINK;
-use crate::ops::conditions::{Finding, Fitness, fitness_of};
+use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
@@ -89,7 +89,11 @@ fn problems(
 ) -> Vec<(Verdict, String)> {
     let mut problems: Vec<_> =
         state.nodes.iter().filter_map(of_node).map(|text| (Verdict::Degraded, text)).collect();
-    problems.extend(conditions.iter().filter(|it| it.is_fault).map(|it| (Verdict::Degraded, it.to_string())));
+    let verdict_of = |it: &Finding| match it.is(Condition::LoneReplicaWaits) {
+        true => Verdict::Unavailable,
+        false => Verdict::Degraded,
+    };
+    problems.extend(conditions.iter().filter(|it| it.is_fault).map(|it| (verdict_of(it), it.to_string())));
     if state.controller.is_none() {
         let text = "No node leads the metadata, so topics and configurations can't change.";
         problems.push((Verdict::Unavailable, text.to_owned()));
@@ -171,7 +175,7 @@ mod tests {
         let worst = |found: &[Finding], rule| {
             problems(&state, found, &[("t".to_owned(), rule)].into()).into_iter().map(|it| it.0).max()
         };
-        let stalled = [crate::ops::conditions::Condition::DiskStalled.found(crate::ids::NodeId(2), "")];
+        let stalled = [Condition::DiskStalled.found(crate::ids::NodeId(2), "")];
         assert_eq!(worst(&stalled, (1, Some(true))), Some(Verdict::Degraded));
         assert_eq!(worst(&stalled, (1, None)), Some(Verdict::Unavailable));
         assert_eq!(worst(&[], (1, Some(false))), Some(Verdict::Unavailable));

@@ -7,24 +7,28 @@ use helix_raft::GroupId;
 use super::symptoms::Symptoms;
 use crate::broker::Broker;
 use crate::broker::leader_request::partition_names;
+use crate::config::topic::ISR_SHRINK;
 use crate::entry::{ToRaft, ToWal};
 use crate::env::clock::ClockFault;
 use crate::ids::NodeId;
 use crate::node::disk::{DiskReport, Trouble};
 use crate::ops::conditions::{Condition, Finding};
 
+const KEEP_DISK: &str =
+    "Keep the old one until the cluster is healthy: it may have the last copy of records.";
+
 pub(super) fn of_symptoms(node: NodeId, symptoms: &Symptoms) -> Vec<Finding> {
     let mut found = Vec::new();
     let (disk_ms, link_ms) = (symptoms.disk.usual_ms(), symptoms.link.usual_ms());
     if let Some(time) = symptoms.stalled_for() {
         let advice = format!(
-            "It has waited for {}. Check the volume and the kernel log, then repair or replace the disk.",
+            "It has waited for {}. Check the volume and the kernel log, then repair or replace the disk. {KEEP_DISK}",
             span(time)
         );
         found.push(Condition::DiskStalled.found(node, advice));
     } else if symptoms.disk.is_slow {
         let advice = format!(
-            "It takes {disk_ms} ms, far longer than the others. Check the volume's limits, or replace it."
+            "It takes {disk_ms} ms, far longer than the others. Check the volume's limits, or replace it. {KEEP_DISK}"
         );
         found.push(Condition::DiskSlow.found(node, advice));
     } else if symptoms.link.is_slow {
@@ -34,7 +38,10 @@ pub(super) fn of_symptoms(node: NodeId, symptoms: &Symptoms) -> Vec<Finding> {
         found.push(Condition::LinkSlow.found(node, advice));
     }
     if symptoms.is_unreadable() {
-        found.push(Condition::DiskUnreadable.found(node, "Check the kernel log, and replace the disk."));
+        found.push(
+            Condition::DiskUnreadable
+                .found(node, format!("Check the kernel log, and replace the disk. {KEEP_DISK}")),
+        );
     }
     found
 }
@@ -107,15 +114,34 @@ pub(super) fn of_lost_ends(broker: &Broker) -> Option<Finding> {
         };
         waiting.extend(dir.lost_ends.groups().filter(waits).filter(is_unchanged));
     }
-    let mut names = partition_names(&broker.image(), &waiting);
-    let unnamed = waiting.len() - names.len();
-    names.extend((unnamed > 0).then(|| format!("{unnamed} more")));
     let advice = format!(
         "The corruption may have destroyed the newest records of partitions that have no other replica: {}. \
          They stay offline until you accept that. Run `helix-server recover` on that node.",
-        names.join(", ")
+        list(broker, &waiting)
     );
     (!waiting.is_empty()).then(|| Condition::RecordsDamaged.found(broker.node(), advice))
+}
+
+/// A lone replica acknowledges nothing once its topic no longer allows that.
+pub(super) fn of_lone_replicas(broker: &Broker) -> Option<Finding> {
+    let (hosted, mut waiting) = (broker.hosted(), broker.parts.partitions.lone_replicas());
+    waiting.retain(|group| {
+        hosted.find(*group).is_some_and(|(topic, ..)| !topic.shrinks_isr())
+            && broker.partition(*group).is_some_and(|view| view.leadership().serving)
+    });
+    waiting.sort_unstable();
+    let advice = format!(
+        "Their topics no longer have {ISR_SHRINK}=true: {}. Start the node of the other replica, or set that again.",
+        list(broker, &waiting)
+    );
+    (!waiting.is_empty()).then(|| Condition::LoneReplicaWaits.found(broker.node(), advice))
+}
+
+fn list(broker: &Broker, groups: &[GroupId]) -> String {
+    let mut names = partition_names(&broker.image(), groups);
+    let unnamed = groups.len() - names.len();
+    names.extend((unnamed > 0).then(|| format!("{unnamed} more")));
+    names.join(", ")
 }
 
 pub(super) fn of_probation(node: NodeId, cause: &str, left: Duration) -> Finding {

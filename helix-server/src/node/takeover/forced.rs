@@ -8,7 +8,7 @@ use helix_raft::{GroupId, Index, ReplicaId, Takeover, Term};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{GROUPS_PER_MESSAGE, Hosted, history, record};
+use super::{GROUPS_PER_MESSAGE, Hosted, record};
 use crate::broker::Broker;
 
 use crate::controller::commands::CommandError;
@@ -52,15 +52,6 @@ impl Request<'_> {
                 Err(refused) => outcomes.push((*group, Forced::Refused(refused.to_string()))),
             }
         }
-        for (group, reason) in history::attach(
-            self.broker,
-            decided.iter().filter_map(|it| self.without_records(it.0, it.1)).collect(),
-        )
-        .await
-        {
-            decided.retain(|it| it.0 != group);
-            outcomes.push((group, Forced::Refused(reason)));
-        }
         let proposed = Vec::from_iter(
             decided
                 .iter()
@@ -84,12 +75,6 @@ impl Request<'_> {
             outcomes.push((group, outcome));
         }
         outcomes
-    }
-
-    /// The group if its replica here has no records, and whether its topic is tiered.
-    fn without_records(&self, group: GroupId, partition: &Hosted) -> Option<(GroupId, bool)> {
-        self.broker.parts.partitions.get(group).filter(|view| view.log_end() == 0)?;
-        Some((group, history::may_have_some(&self.image.topic(partition.topic_id)?.configs)))
     }
 
     /// Takes over the metadata group. `disks` are those with which the nodes run.

@@ -1,6 +1,6 @@
-//! Finds the history of a tiered partition that has lost all its disks, so that it doesn't start at offset 0.
+//! Finds the history of a tiered partition before an operator forces it, so that it reuses none of those offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -12,6 +12,7 @@ use crate::broker::Broker;
 use crate::config::tiering::{ENABLE, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
 use crate::controller::later_commands::Command;
+use crate::entry::ToWal;
 use crate::levels::Level;
 use crate::tier::description::Description;
 use crate::tier::members::NOT_OWNED;
@@ -19,31 +20,51 @@ use crate::tier::object::SEGMENTS;
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
+const PROOF_TIME: Duration = Duration::from_secs(10);
 const AT_ONCE: usize = 32;
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
 /// Switching tiering off keeps the history.
-pub(super) fn may_have_some(configs: &BTreeMap<String, String>) -> bool {
+fn may_have_some(configs: &BTreeMap<String, String>) -> bool {
     is_enabled(configs)
         || (configs.contains_key(ENABLE) && !configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it)))
 }
 
-/// Records the history of these groups in the metadata. Each says whether its topic is tiered. Returns those
-/// that must not start, with the reason.
-pub(super) async fn attach(broker: &Broker, groups: Vec<(GroupId, bool)>) -> Vec<(GroupId, String)> {
+/// A replica on this node whose log may end before the history.
+struct Candidate {
+    group: GroupId,
+    is_tiered: bool,
+    log_end: i64,
+}
+
+impl Candidate {
+    /// An empty log may have had history whatever its topic's settings say now.
+    fn of(broker: &Broker, group: GroupId) -> Option<Self> {
+        let is_tiered = may_have_some(&broker.hosted().find(group)?.0.configs);
+        let log_end = log_end(broker, group);
+        (is_tiered || log_end == 0).then_some(Self { group, is_tiered, log_end })
+    }
+}
+
+/// The offset after the last record that this node has stored of a partition.
+pub(in crate::node) fn log_end(broker: &Broker, group: GroupId) -> i64 {
+    broker.dirs().of_group(group).wal.bounds(group.to_wal()).map_or(0, |log| log.next_offset.0 as i64)
+}
+
+/// Records in the metadata which of these groups have history beyond their logs here. Whichever replica leads
+/// next then continues after it. Returns the groups that must not be forced, with the reason.
+pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>) -> Vec<(GroupId, String)> {
     let (deadline, mut found, mut refused) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
-    let search = |(group, is_tiered)| async move {
-        (
-            group,
-            is_tiered,
-            timeout_at(deadline, find(broker, group)).await.unwrap_or(Err("the store is slow".to_owned())),
-        )
+    let candidates = Vec::from_iter(groups.iter().filter_map(|group| Candidate::of(broker, *group)));
+    let search = |it: Candidate| async move {
+        let outcome = timeout_at(deadline, find(broker, it.group)).await;
+        (it, outcome.unwrap_or(Err("the store is slow".to_owned())))
     };
-    for (group, is_tiered, outcome) in
-        stream::iter(groups).map(search).buffered(AT_ONCE).collect::<Vec<_>>().await
+    for (Candidate { group, is_tiered, log_end }, outcome) in
+        stream::iter(candidates).map(search).buffered(AT_ONCE).collect::<Vec<_>>().await
     {
         match outcome {
-            Ok(history) => found.extend(history.map(|it| (group, it))),
+            Ok(history) => found.extend(history.filter(|it| it.end() > log_end).map(|it| (group, it))),
             Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.
@@ -71,11 +92,9 @@ async fn find(broker: &Broker, group: GroupId) -> Result<Option<Attachment>, Str
         return Ok(None);
     }
     // The proof takes seconds after a start.
-    while !tier.is_proven() && stores.fault.is_none() {
+    let until = broker.parts.started + PROOF_TIME;
+    while !tier.is_proven() && stores.fault.is_none() && Instant::now() < until {
         sleep(TIMEOUT / 50).await;
-    }
-    if !tier.is_proven() {
-        return Err(stores.fault.clone().unwrap_or_default());
     }
     if tier.owns_store() == Some(false) {
         return Err(NOT_OWNED.to_owned());
@@ -83,6 +102,10 @@ async fn find(broker: &Broker, group: GroupId) -> Result<Option<Attachment>, Str
     let folder = tier.remote.own_folder(group);
     match tier.remote.call(move |store| async move { Description::find(&store, folder).await }).await? {
         Some((description, _)) => Ok(Some(description.attachment).filter(|it| it.end() > 0)),
+        // Without most nodes there is no proof. A description counts even then, but its absence doesn't.
+        None if !tier.is_proven() => {
+            Err(stores.fault.clone().unwrap_or_else(|| "this node may have another store".to_owned()))
+        }
         None if broker.image().attachments().contains_key(&group)
             || tier.remote.names(folder.path(SEGMENTS)).await?.is_empty() =>
         {

@@ -3,7 +3,7 @@
 
 pub(super) mod automatic;
 pub(super) mod forced;
-mod history;
+pub(super) mod history;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -27,6 +27,8 @@ pub(crate) struct Salvage {
     pub(crate) view: Option<Arc<PartitionView>>,
     /// The clean section of a replica that is not open.
     pub(crate) stored_section: Arc<CleanSection>,
+    /// Its log start, or 0 if that is unknown.
+    pub(crate) stored_log_start: i64,
     pub(crate) topic: String,
     pub(crate) partition: i32,
     /// Only the log after this entry is wanted.
@@ -35,7 +37,7 @@ pub(crate) struct Salvage {
 
 impl Salvage {
     pub(crate) fn log_start(&self) -> i64 {
-        self.view.as_ref().map_or(0, |view| view.log_start())
+        self.view.as_ref().map_or(self.stored_log_start, |view| view.log_start())
     }
 
     fn clean_section(&self) -> Arc<CleanSection> {
@@ -181,6 +183,7 @@ mod tests {
                 group,
                 view: None,
                 stored_section: Arc::default(),
+                stored_log_start: 0,
                 topic: "t".into(),
                 partition: 0,
                 after: None

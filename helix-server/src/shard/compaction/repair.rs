@@ -7,6 +7,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use helix_raft::GroupId;
 use helix_wal::{Offset, Payload, ReadError, Wal};
 use tracing::warn;
 
@@ -30,8 +32,12 @@ const LOG_TARGET: &str = "helix_server::shard::compaction::mend";
 
 const SECOND_CHANCE: Duration = Duration::from_secs(2);
 
+/// Asks another node for [`SnapshotTransfers::damage_end`] at an offset. `None` if it doesn't tell.
+pub(crate) type AskDamageEnd<'a> = dyn Fn(NodeId, i64) -> BoxFuture<'a, Option<i64>> + Sync + 'a;
+
 /// A partition that this node leads.
 struct Repair<'a> {
+    ask_damage_end: &'a AskDamageEnd<'a>,
     transfers: &'a SnapshotTransfers,
     view: Arc<PartitionView>,
     section: Arc<CleanSection>,
@@ -42,10 +48,11 @@ struct Repair<'a> {
 
 impl SnapshotTransfers {
     /// Searches one cleaned segment, or as much of the log, and repairs it.
-    pub(crate) async fn repair(
-        &self,
+    pub(crate) async fn repair<'a>(
+        &'a self,
         view: Arc<PartitionView>,
-        others: &[(NodeId, bool)],
+        others: &'a [(NodeId, bool)],
+        ask_damage_end: &'a AskDamageEnd<'a>,
         request: RepairRequest,
     ) -> Result<Repaired, CompactionError> {
         let (section, end, mut next) =
@@ -57,7 +64,8 @@ impl SnapshotTransfers {
         } else {
             section.end
         };
-        let mut repair = Repair { transfers: self, view, section, others, damaged: Vec::new() };
+        let mut repair =
+            Repair { ask_damage_end, transfers: self, view, section, others, damaged: Vec::new() };
         let mut read_bytes = 0;
         next = next.max(start);
         while next < segment_end.unwrap_or(end)
@@ -71,6 +79,15 @@ impl SnapshotTransfers {
             repair.rewrite(start..segment_end.unwrap_or(last.end)).await?;
         }
         Ok(Repaired { left: next..end, damaged: repair.damaged, ..Repaired::default() })
+    }
+
+    /// Where the page or entry after the one at this offset begins, in the replica of this node.
+    pub(crate) async fn damage_end(&self, group: GroupId, offset: i64) -> Option<i64> {
+        let view = self.parts().partitions.get(group)?;
+        let wal = self.parts().wal(&view).clone();
+        let found =
+            self.parts().step((), move |()| Ok(damage_end(&wal, &view, &view.clean_section(), offset)?));
+        found.await.ok().map(|(_, end)| end)
     }
 }
 
@@ -145,6 +162,7 @@ impl Repair<'_> {
         if let Some(node) = silent {
             return Err(CompactionError::Silent(node));
         }
+        let offsets = offsets.start..self.next_page_elsewhere(&offsets).await;
         let search = || readable_from(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end));
         let mut end = search().await?;
         while !self.others.is_empty() && end > offsets.start + 1 {
@@ -155,8 +173,21 @@ impl Repair<'_> {
                 _ => break,
             }
         }
-        self.damaged.push((offsets.start..end, None));
+        match self.damaged.last_mut() {
+            Some((last, None)) if last.end == offsets.start => last.end = end,
+            _ => self.damaged.push((offsets.start..end, None)),
+        }
         Ok((HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() }, end))
+    }
+
+    /// The first offset at which another replica may be readable again. A search could step over it.
+    async fn next_page_elsewhere(&self, offsets: &Range<i64>) -> i64 {
+        let mut end = offsets.end;
+        for &(node, _) in self.others {
+            let next = (self.ask_damage_end)(node, offsets.start).await;
+            end = next.filter(|next| (offsets.start + 1..end).contains(next)).unwrap_or(end);
+        }
+        end
     }
 
     async fn is_readable_elsewhere(&self, offsets: Range<i64>) -> Result<bool, CompactionError> {
@@ -179,8 +210,8 @@ impl Repair<'_> {
     }
 }
 
-/// Where the damage at the start of these offsets ends. Other replicas have other pages, and tell only whether
-/// they can read an offset.
+/// Where the damage at the start of these offsets ends. Replicas of earlier releases tell only whether they can
+/// read an offset.
 async fn readable_from<E, F: Future<Output = Result<bool, E>>>(
     offsets: Range<i64>,
     is_readable: impl Fn(i64) -> F,

@@ -15,6 +15,7 @@ use helix_server::controller::image::ClusterImage;
 use helix_server::controller::machine::MetadataMachine;
 use helix_server::durable::arrival_times::ArrivalTimes;
 use helix_server::durable::founded::Founding;
+use helix_server::durable::partition_names;
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState, WriteMode};
 use helix_server::durable::suspect::Recovering;
 use helix_server::durable::vote_slot::{
@@ -58,6 +59,7 @@ fn run(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
     arrivals(rest);
     notes(rest);
+    partition_names(rest);
     within(max_allocated(rest), || helix_server::read_health_report(rest));
     match kind % KINDS {
         STATE => state(rest),
@@ -83,6 +85,11 @@ fn notes(body: &[u8]) {
         assert_eq!(loss.is_some(), numbers.len() > 3);
     }
     assert_eq!(helix_server::durable::secondary::is_secondary(&disk), body.len() == 5 * 8);
+}
+
+fn partition_names(bytes: &[u8]) {
+    let rewritten = within(max_allocated(bytes), || partition_names::rewrite(bytes));
+    assert_eq!(partition_names::rewrite(&rewritten), rewritten);
 }
 
 fn arrivals(body: &[u8]) {
@@ -267,6 +274,7 @@ fn seeds() -> Vec<Vec<u8>> {
         input(CHECKPOINT, &versioned::encode(&stored)),
         input(PRODUCERS, &producers),
         input(EPOCHS, &encoded_epochs),
+        input(EPOCHS, br#"{"topic":"a","topic_id":"00000000-0000-0000-0000-000000000005","groups":{"0":7}}"#),
         input(COMMANDS, &commands),
         input(IMAGE, &[with_length(&machine.checkpoint()), commands.clone()].concat()),
         input(

@@ -11,6 +11,7 @@ mod outages;
 mod records;
 mod scaling;
 mod slips;
+mod stopped_dirs;
 mod terminal;
 mod topics;
 mod transactions;

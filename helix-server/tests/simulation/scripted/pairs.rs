@@ -104,8 +104,10 @@ fn a_lone_replica_refuses_writes_once_the_setting_is_off() {
         admin::configure(&world.nodes, Some(TOPIC), &[(ISR_SHRINK, "false")]).await;
         sleep(SETTLED / 5).await;
         assert!(!writes(&world, first).await);
+        assert!(world.machines[first].warns_of("refuses writes to lone replicas"));
         world.machines[second].start();
         assert!(writes(&world, first).await);
+        assert!(soon(|| !world.machines[first].warns_of("refuses writes to lone replicas")).await);
     });
 }
 

@@ -67,6 +67,24 @@ fn a_dead_node_is_healed_and_gets_its_place_again() {
 }
 
 #[test]
+fn restarts_of_all_other_nodes_do_not_put_off_the_healing() {
+    block_on(async {
+        let fleet = Fleet { heal_after_ms: Some(60_000), ..Fleet::default() };
+        let mut world = cluster(of_fleet(4, 0, fleet), [1, 2, 4]).await;
+        world.machines[3].kill_process();
+        settle().await;
+        for place in 0..3 {
+            world.machines[place].kill_process();
+            world.machines[place].start();
+            settle().await;
+        }
+        assert_eq!(target(&world), [1, 2, 4]);
+        tokio::time::sleep(27 * SETTLED).await;
+        assert_eq!(target(&world), [1, 2, 3]);
+    });
+}
+
+#[test]
 fn a_drain_leaves_a_target_that_has_died_or_filled_up() {
     for dies in [false, true] {
         block_on(async {

@@ -6,12 +6,13 @@ use kafka_protocol::messages::{ApiKey, FetchResponse};
 use object_store::ObjectStoreExt;
 use tokio::time::sleep;
 
-use super::moves::{move_to, settle};
+use super::moves::{move_to, settle, stop};
+use super::pairs::configure;
 use super::tiering::{cluster, read, stop_store, untiered, write};
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
 use crate::clients::{admin, reader};
 use crate::network::Place;
-use crate::plan::{Extras, FewReplicas, Plan, TOPIC};
+use crate::plan::{Extras, FewReplicas, Plan, Shrinking, TOPIC};
 use crate::world::World;
 
 fn plan(nodes: usize) -> Plan {
@@ -186,5 +187,39 @@ fn a_leader_that_may_not_read_its_segments_hands_over() {
         assert_eq!((leader(&world).await.0, read(&world, preferred, 0).await), (preferred, Err(56)));
         sleep(30 * SETTLED).await;
         assert_eq!(read(&world, leader(&world).await.0, 0).await, Ok(Some(0)));
+    });
+}
+
+#[test]
+fn a_forced_replica_with_an_old_log_continues_after_the_history() {
+    block_on(async {
+        let few_replicas = Some(FewReplicas { of_groups: 3, forced_up_to: 2 });
+        let mut world = start(Plan { few_replicas, shrinking: Shrinking::Main, ..plan(3) }).await;
+        move_to(&world, [2, 3]).await;
+        configure(&world, admin::ISR_SHRINK, "true").await;
+        for is_alone in [false, true] {
+            if is_alone {
+                stop(&mut world.machines[1]).await;
+            }
+            for _ in 0..6 {
+                assert_eq!(write(&world, &partition()).await, 0);
+                sleep(SETTLED).await;
+            }
+        }
+        settle().await;
+        let committed_end = end(&world, 2).await;
+        world.lose_disk(2, false);
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        sleep(30 * SETTLED).await;
+        world.machines[1].force(TOPIC);
+        settle().await;
+        assert_eq!(write(&world, &partition()).await, 0);
+        restart(&mut world, 1).await;
+        let (place, _) = leader(&world).await;
+        for offset in 0..=committed_end {
+            assert_eq!(read(&world, place, offset).await, Ok(Some(offset)));
+        }
+        assert!(end(&world, place).await > committed_end + 1);
+        assert_eq!(world.witness.verdict(), None);
     });
 }

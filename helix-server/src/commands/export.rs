@@ -1,0 +1,141 @@
+//! `helix-server export`.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::json;
+
+use super::failure::Failure;
+use super::output::{Escapes, Output, counted};
+use super::progress::StatusLine;
+use super::table::Table;
+use crate::shard::stopped_dir::{StoppedDir, StoredLog};
+
+const MAX_NAME_CHARS: usize = 160;
+
+/// The arguments of `export`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct ExportArgs {
+    /// The log directory. No node may be using it, and none of its files is changed
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Print the records of this topic, as `produce --input json` reads them
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Only this partition of the topic
+    #[arg(long, short, value_name = "N", requires = "topic")]
+    partition: Option<i32>,
+    /// Write the records to a file for each partition in this folder, of all topics unless you name one
+    #[arg(long, value_name = "FOLDER")]
+    to: Option<PathBuf>,
+    /// List the partitions as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl ExportArgs {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let dir = StoppedDir::open(&self.data_dir)
+            .map_err(|error| format!("can't export {}: {error}", self.data_dir.display()))?;
+        let (logs, mut output) = (self.selected(&dir)?, Output::new(self.json));
+        let mut problems = Vec::from_iter(dir.doubt.clone());
+        match (&self.to, &self.topic) {
+            (Some(folder), _) => problems.extend(write_files(&logs, folder, &mut output)?),
+            (None, Some(_)) => problems.extend(print_records(&logs, &mut output)?),
+            (None, None) => output.table(&list(&logs))?,
+        }
+        Failure::because("everything readable is there, but records may be missing", problems)
+    }
+
+    fn selected(&self, dir: &StoppedDir) -> Result<Vec<StoredLog>, Failure> {
+        let is_wanted = |(topic, partition): (String, i32)| {
+            self.topic.as_ref().is_none_or(|it| *it == topic)
+                && self.partition.is_none_or(|it| it == partition)
+        };
+        let mut logs =
+            Vec::from_iter(dir.groups().filter(|it| is_wanted(dir.name(*it))).filter_map(|it| dir.log(it)));
+        logs.sort_by_cached_key(|log| (log.records.topic.clone(), log.records.partition));
+        if logs.is_empty() && self.topic.is_some() {
+            return Err(Failure::new("this directory has no such partition: leave out --topic to list them"));
+        }
+        Ok(logs)
+    }
+}
+
+fn list(logs: &[StoredLog]) -> Table {
+    let mut table = Table::new(&["topic", "partition", "start", "end", "term"]);
+    for StoredLog { records, offsets, last_term, .. } in logs {
+        table.row([
+            json!(records.topic),
+            json!(records.partition),
+            json!(offsets.start),
+            json!(offsets.end),
+            json!(last_term),
+        ]);
+    }
+    table
+}
+
+/// Returns what is missing.
+fn print_records(logs: &[StoredLog], output: &mut Output) -> Result<Vec<String>, Failure> {
+    let mut problems = Vec::new();
+    for log in logs {
+        let unreadable = log.records.export(&mut output.writer(Escapes::Json))?;
+        problems.extend(problem(log, unreadable));
+    }
+    output.flush()?;
+    Ok(problems)
+}
+
+/// Returns what is missing.
+fn write_files(logs: &[StoredLog], folder: &Path, output: &mut Output) -> Result<Vec<String>, Failure> {
+    fs::create_dir_all(folder).map_err(|error| format!("can't create {}: {error}", folder.display()))?;
+    let logs = Vec::from_iter(logs.iter().filter(|log| !log.offsets.is_empty()));
+    let (mut table, mut problems, mut status) =
+        (Table::new(&["topic", "partition", "file"]), Vec::new(), StatusLine::late());
+    for (done, log) in logs.iter().enumerate() {
+        status.show(&format!("exported {done} of {}", counted(logs.len(), "partition")));
+        let path = folder.join(file_name(log));
+        let unreadable =
+            write_file(log, &path).map_err(|error| format!("can't write {}: {error}", path.display()))?;
+        problems.extend(problem(log, unreadable));
+        table.row([json!(log.records.topic), json!(log.records.partition), json!(path.to_string_lossy())]);
+    }
+    drop(status);
+    output.table(&table)?;
+    Ok(problems)
+}
+
+/// Copies with other records get other names, so that the exports of several disks can share a folder.
+fn file_name(StoredLog { records, last_term, offsets, .. }: &StoredLog) -> String {
+    let harmless = |it: char| if it.is_ascii_alphanumeric() || "._-".contains(it) { it } else { '_' };
+    let topic = String::from_iter(records.topic.chars().take(MAX_NAME_CHARS).map(harmless));
+    format!(
+        "{topic}-{}.{}.{last_term}.{}-{}.jsonl",
+        records.partition, records.group.0, offsets.start, offsets.end
+    )
+}
+
+/// Returns the number of unreadable places. A file has its name only once it is complete.
+fn write_file(log: &StoredLog, path: &Path) -> io::Result<usize> {
+    let unfinished = path.with_extension("part");
+    let mut out = BufWriter::new(File::create(&unfinished)?);
+    let unreadable = log.records.export(&mut out)?;
+    out.flush()?;
+    out.get_ref().sync_all()?;
+    // A corrupt copy must not replace the export of an intact one.
+    let is_worse = unreadable > 0
+        && fs::metadata(path).is_ok_and(|it| fs::metadata(&unfinished).is_ok_and(|new| new.len() < it.len()));
+    if is_worse { fs::remove_file(&unfinished) } else { fs::rename(&unfinished, path) }.map(|()| unreadable)
+}
+
+fn problem(log: &StoredLog, unreadable: usize) -> Option<String> {
+    let name = format!("{}-{}", log.records.topic, log.records.partition);
+    if log.lacks_snapshot {
+        Some(format!("{name}: the start of its log is corrupt, so any compacted records are left out"))
+    } else {
+        (unreadable > 0).then(|| format!("{name}: {} could not be read", counted(unreadable, "place")))
+    }
+}
