@@ -122,8 +122,8 @@ impl Cluster {
         search
     }
 
-    /// Asks the leader to write a marker that aborts the transaction in this partition alone.
-    pub(crate) async fn write_abort_marker(&mut self, open: &Open) -> Result<(), ClientError> {
+    /// Asks the leader to write a marker that ends the transaction in this partition alone.
+    pub(crate) async fn write_marker(&mut self, open: &Open, is_commit: bool) -> Result<(), ClientError> {
         let (name, number) = &open.partition;
         let topic = WritableTxnMarkerTopic::default()
             .with_name(topic_name(name))
@@ -132,7 +132,7 @@ impl Cluster {
             .with_producer_id(ProducerId(open.producer_id))
             .with_producer_epoch(open.producer_epoch)
             .with_coordinator_epoch(open.coordinator_epoch)
-            .with_transaction_result(false)
+            .with_transaction_result(is_commit)
             .with_topics(vec![topic]);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
         let response = self.node(open.leader, &request, 1..=1).await?;

@@ -16,6 +16,7 @@ use crate::ordered::OrderBy;
 
 /// Kafka's states in which partitions wait for a marker.
 pub(crate) const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+pub(crate) const COMMITTED: &str = "CompleteCommit";
 const IDS_PER_REQUEST: usize = 200;
 
 /// A transactional id.
@@ -58,6 +59,11 @@ impl Transaction {
                 partitions,
             }),
         }
+    }
+
+    /// Whether it is the last one of this producer, and committed.
+    pub(crate) fn has_committed(&self, producer_id: i64) -> bool {
+        self.producer_id == producer_id && self.state == COMMITTED
     }
 
     pub(crate) fn is_open(&self) -> bool {

@@ -46,7 +46,8 @@ fn alarm(viewer: &Viewer, one: &BlockingTransaction, places: &Affected) -> Alarm
     };
     let (advice, command) = match id {
         _ if one.is_hanging => (
-            "No timeout ends it any more. Start the nodes that are down. If it stays, abort it:",
+            "No timeout ends it any more. Start the nodes that are down. If it stays, look with `transactions list` \
+             whether it was committed. If not, abort it:",
             abort_in_partition(topic, *partition, *start_offset),
         ),
         Some(id) => {

@@ -31,9 +31,18 @@ pub(crate) fn abort_by_id(id: &str) -> String {
 
 /// The command that aborts a hanging transaction.
 pub(crate) fn abort_in_partition(topic: &str, partition: i32, start_offset: i64) -> String {
+    end_in_partition("abort", topic, partition, start_offset)
+}
+
+/// The command that commits a hanging transaction.
+pub(crate) fn commit_in_partition(topic: &str, partition: i32, start_offset: i64) -> String {
+    end_in_partition("commit", topic, partition, start_offset)
+}
+
+fn end_in_partition(action: &str, topic: &str, partition: i32, start_offset: i64) -> String {
     let separator = if topic.starts_with('-') { '=' } else { ' ' };
     format!(
-        "helix-server transactions abort --topic{separator}{} --partition {partition} --start-offset \
+        "helix-server transactions {action} --topic{separator}{} --partition {partition} --start-offset \
          {start_offset}",
         shell_word(topic)
     )

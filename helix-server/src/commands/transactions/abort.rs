@@ -3,10 +3,11 @@
 use clap::{ArgGroup, Args};
 use kafka_protocol::ResponseError;
 
+use super::hanging;
 use crate::client::cluster::Cluster;
 use crate::client::open_transactions::Open;
 use crate::client::topics::TopicPartition;
-use crate::client::transactions::OPEN_STATES;
+use crate::client::transactions::{COMMITTED, OPEN_STATES, Transaction};
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
@@ -55,24 +56,13 @@ impl AbortArgs {
         partition: &TopicPartition,
         start_offset: i64,
     ) -> Result<Change, Failure> {
-        let name = format!("partition {} of {}", partition.1, partition.0);
-        cluster.partitions(&partition.0, &[partition.1]).await?;
-        let all = open_in(cluster, partition).await?;
-        let Some(open) = all.iter().find(|open| open.start_offset == start_offset) else {
-            let offsets: Vec<String> = all.iter().map(|open| open.start_offset.to_string()).collect();
-            let others = match offsets.is_empty() {
-                true => "none is open there".to_owned(),
-                false => format!("open ones start at {}", offsets.join(", ")),
-            };
-            return Err(Failure::new(format!(
-                "no transaction starts at offset {start_offset} of {name}; {others}"
-            )));
-        };
-        self.check_coordinators(cluster, open).await?;
+        let (name, open) =
+            (hanging::name(partition), &hanging::find(cluster, partition, start_offset).await?);
+        let warning = self.check_coordinators(cluster, open).await?;
         let producer = open.producer_id;
         self.confirmation
-            .ask(&format!("This discards the open records of producer {producer} in {name}."))?;
-        cluster.write_abort_marker(open).await.map_err(|error| match error.kafka_error() {
+            .ask(&format!("This discards the open records of producer {producer} in {name}.{warning}"))?;
+        cluster.write_marker(open, false).await.map_err(|error| match error.kafka_error() {
             Some(ResponseError::InvalidTxnState) => Failure::new(format!(
                 "{name}: the transaction has just ended, or is younger than transaction.max.timeout.ms, so a \
                  coordinator may still end it. Find producer {} with `helix-server transactions list`, and \
@@ -81,16 +71,18 @@ impl AbortArgs {
             )),
             _ => error.into(),
         })?;
-        if open_in(cluster, partition).await?.iter().any(|still| still.is(open)) {
-            return Err(Failure::new(format!("{name}: the transaction is still open; try again")));
-        }
+        hanging::check_ended(cluster, open).await?;
         Ok(Change { name, text: format!("transaction of producer {} aborted", open.producer_id) })
     }
 
-    /// A marker in one partition would tear a transaction apart that its coordinator still commits.
-    async fn check_coordinators(&self, cluster: &mut Cluster, open: &Open) -> Result<(), Failure> {
+    /// A marker in one partition would tear a transaction apart that its coordinator still commits. Returns a
+    /// warning, which may be empty.
+    async fn check_coordinators(&self, cluster: &mut Cluster, open: &Open) -> Result<&'static str, Failure> {
         let topics = cluster.all_topics().await?;
-        let (known, errors) = cluster.transactions(&OPEN_STATES, &topics).await;
+        let states = [&OPEN_STATES[..], &[COMMITTED]].concat();
+        let (mut known, errors) = cluster.transactions(&states, &topics).await;
+        let has_committed = known.iter().any(|one| one.has_committed(open.producer_id));
+        known.retain(Transaction::is_open);
         if let Some(owner) = known.iter().find(|one| one.will_end(open.producer_id, &open.partition)) {
             return Err(Failure::new(format!(
                 "the transaction does not hang: its coordinator has it as {}. To abort it in all partitions: {}",
@@ -99,19 +91,16 @@ impl AbortArgs {
             )));
         }
         match errors.first().filter(|_| !self.force) {
-            None => Ok(()),
+            None if has_committed => {
+                Ok(" It has COMMITTED its last transaction: `transactions commit` keeps them.")
+            }
+            None => Ok(""),
             Some(error) => Err(Failure::new(format!(
                 "a missing coordinator may still commit the transaction ({error}). Start the nodes that are \
                  down; if they are lost, add --force"
             ))),
         }
     }
-}
-
-async fn open_in(cluster: &mut Cluster, (topic, number): &TopicPartition) -> Result<Vec<Open>, Failure> {
-    let topics = cluster.topics(std::slice::from_ref(topic)).await?;
-    let search = cluster.open_transactions(&topics, |_, other| other == *number).await;
-    Failure::of_all(&search.errors).map(|()| search.open)
 }
 
 async fn by_id(

@@ -9,13 +9,13 @@ use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
 use crate::client::open_transactions::{Open, Search};
 use crate::client::topics::Topic;
-use crate::client::transactions::{OPEN_STATES, Transaction};
+use crate::client::transactions::{COMMITTED, OPEN_STATES, Transaction};
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::table::Table;
 use crate::commands::time::{now_ms, parse_duration};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
-use crate::ops::transaction_report::{abort_in_partition, shell_word};
+use crate::ops::transaction_report::{abort_in_partition, commit_in_partition, shell_word};
 use crate::ordered::OrderBy;
 
 /// The state of a transaction that is open in a partition, but not at its coordinator.
@@ -89,7 +89,7 @@ impl ListArgs {
         }
         output.table(&table)?;
         if errors.is_empty() {
-            search.open.iter().for_each(advise);
+            search.open.iter().for_each(|open| advise(open, &known));
         }
         fail_if_partial(errors.into_iter().chain(search.errors))
     }
@@ -98,13 +98,15 @@ impl ListArgs {
         self.state.is_empty() || self.state.iter().any(|wanted| wanted.eq_ignore_ascii_case(state))
     }
 
-    /// None stands for all. The search for hanging transactions needs the open ones.
+    /// None stands for all. The search for hanging transactions needs the open and the committed ones.
     fn states_to_ask(&self) -> Vec<&'static str> {
         if self.state.is_empty() && self.older_than_ms.is_none() {
             return Vec::new();
         }
         let is_shown = |state: &str| state != HANGING && self.older_than_ms.is_none() && self.wants(state);
-        STATES.into_iter().filter(|state| OPEN_STATES.contains(state) || is_shown(state)).collect()
+        let is_needed =
+            |state: &str| OPEN_STATES.contains(&state) || (state == COMMITTED && self.wants(HANGING));
+        STATES.into_iter().filter(|state| is_needed(state) || is_shown(state)).collect()
     }
 
     fn selects(&self, one: &Transaction, now_ms: i64) -> bool {
@@ -142,9 +144,17 @@ fn place(open: &Open, is_json: bool) -> Value {
     }
 }
 
-fn advise(open: &Open) {
-    let command = abort_in_partition(&open.partition.0, open.partition.1, open.start_offset);
-    eprintln!("to end the hanging transaction of producer {}: {command}", open.producer_id);
+fn advise(open: &Open, known: &[Transaction]) {
+    let Open { partition: (topic, partition), start_offset, producer_id, .. } = open;
+    if known.iter().any(|one| one.has_committed(*producer_id)) {
+        let command = commit_in_partition(topic, *partition, *start_offset);
+        eprintln!(
+            "producer {producer_id} has committed its last transaction. If that is the hanging one: {command}"
+        );
+    } else {
+        let command = abort_in_partition(topic, *partition, *start_offset);
+        eprintln!("to end the hanging transaction of producer {producer_id}: {command}");
+    }
 }
 
 /// What the user may not see is no failure, as in every list.

@@ -1,7 +1,9 @@
 //! `helix-server transactions`.
 
 mod abort;
+mod commit;
 mod describe;
+mod hanging;
 mod list;
 
 use clap::{Args, Subcommand};
@@ -27,6 +29,8 @@ enum Action {
     Describe(describe::DescribeArgs),
     /// Abort the open transaction of an id, or one that hangs in a partition
     Abort(abort::AbortArgs),
+    /// Commit a transaction that hangs in a partition, although its coordinator has committed it
+    Commit(commit::CommitArgs),
 }
 
 impl TransactionsArgs {
@@ -36,6 +40,7 @@ impl TransactionsArgs {
         match &self.action {
             Action::List(args) => args.run(&mut cluster, &mut output).await,
             Action::Describe(args) => args.run(&mut cluster, &mut output).await,
+            Action::Commit(args) => args.run(&mut cluster, &mut output).await,
             Action::Abort(args) => args.run(&mut cluster, &mut output).await,
         }
     }

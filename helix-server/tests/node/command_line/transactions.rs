@@ -12,9 +12,10 @@ use kafka_protocol::messages::{ApiKey, BrokerId, CreateTopicsRequest, CreateTopi
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::program::{Cluster, Ran};
+use crate::program::{Cluster, Ran, assert_has, run};
 use crate::support::http::ask_console;
 use crate::support::node::{Node, call, free_address, until};
+use crate::support::process::program;
 use crate::support::writer::{ALL_HANG, FEW_COORDINATORS, Writer, coordinator, leave_open};
 
 const TOPIC: &str = "orders";
@@ -388,4 +389,69 @@ async fn the_topic_of_transactions_has_a_minimum_of_its_own() {
         .then_some(())
     })
     .await;
+}
+
+fn copy_as_after_a_crash(from: &Path, to: &Path) {
+    for folder in ["", "wal"] {
+        std::fs::create_dir_all(to.join(folder)).unwrap();
+        for entry in std::fs::read_dir(from.join(folder)).unwrap().map(Result::unwrap) {
+            // Sockets, folders and temporary files are left out.
+            if let Ok(bytes) = std::fs::read(entry.path()) {
+                std::fs::write(to.join(folder).join(entry.file_name()), bytes).unwrap();
+            }
+        }
+    }
+}
+
+/// Destroys the header of the newest frame in the log that has this value.
+fn destroy_last_header(directory: &Path, value: &[u8]) {
+    let files = std::fs::read_dir(directory.join("wal")).unwrap().map(|entry| entry.unwrap().path());
+    for path in files {
+        let mut bytes = std::fs::read(&path).unwrap();
+        let Some(record) = bytes.windows(value.len()).position(|found| found == value) else { continue };
+        let is_entry = |at: &usize| matches!(bytes[at + 12..], [1, _, 0, 0xF5, ..]);
+        let first = (0..record).step_by(8).rfind(is_entry).unwrap();
+        let is_of_log = |at: &usize| bytes[at + 16..at + 24] == bytes[first + 16..first + 24];
+        let last = (first..record + (64 << 10)).step_by(8).filter(is_entry).rfind(is_of_log).unwrap();
+        bytes[last + 16..last + 56].fill(0xFF);
+        std::fs::write(path, bytes).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_whose_marker_is_destroyed_commits_only_if_its_coordinator_has() {
+    const COMMIT: &str = "transactions commit --topic orders --partition 0 --start-offset 0";
+    for is_commit in [true, false] {
+        let (first, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let settings = flags(&["helix.wal.segment.bytes=1048576"]);
+        let start = |directory: &TempDir| Cluster { node: Node::single(directory.path(), &settings) };
+        let cluster = start(&first);
+        let mut writer = Writer::new(&cluster.node, TOPIC, "shop", LONG_MS).await;
+        writer.write("the only record", 1).await.unwrap();
+        writer.end(is_commit).await.unwrap();
+        until("the end", async || cluster.run("transactions list").out.contains("Complete").then_some(()))
+            .await;
+        cluster.run_with("produce later", "a later frame\n").ok();
+        copy_as_after_a_crash(first.path(), directory.path());
+        cluster.node.end().await;
+        destroy_last_header(directory.path(), b"the only record");
+
+        let cluster = start(&directory);
+        let recover =
+            ["recover", "--data-dir", directory.path().to_str().unwrap(), "--force", "--topic", TOPIC];
+        let forced = until("the loss", async || {
+            Some(run(&mut program(&recover), "")).filter(|it| it.out.contains("LOST"))
+        })
+        .await;
+        assert_has(forced.ok(), "may have lost its marker");
+        run(program(&recover[..4]).arg("--all"), "").ok();
+        let list = cluster.run("transactions list --state hanging");
+        assert_eq!(list.errors.contains(COMMIT), is_commit, "{list:?}");
+        if is_commit {
+            cluster.run(COMMIT).ok();
+            assert_eq!(cluster.run("consume orders").ok(), "the only record\n");
+        } else {
+            assert_has(cluster.run(COMMIT).error(), "no coordinator confirms");
+        }
+    }
 }
