@@ -8,12 +8,14 @@ use clap::Args;
 use serde_json::json;
 
 use super::failure::Failure;
-use super::output::{Escapes, Output, counted};
+use super::output::{Escapes, Output, counted, warn};
 use super::progress::StatusLine;
 use super::table::Table;
+use crate::partition::reader::salvage::Doubts;
 use crate::shard::stopped_dir::{StoppedDir, StoredLog};
 
 const MAX_NAME_CHARS: usize = 160;
+const MAX_NAMED_OFFSETS: usize = 10;
 
 /// The arguments of `export`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -39,14 +41,25 @@ impl ExportArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let dir = StoppedDir::open(&self.data_dir)
             .map_err(|error| format!("can't export {}: {error}", self.data_dir.display()))?;
+        if !dir.knows_all_names() {
+            warn("a partition whose name this directory doesn't know appears as the topic group-N");
+        }
         let (logs, mut output) = (self.selected(&dir)?, Output::new(self.json));
         let mut problems = Vec::from_iter(dir.doubt.clone());
         match (&self.to, &self.topic) {
             (Some(folder), _) => problems.extend(write_files(&logs, folder, &mut output)?),
-            (None, Some(_)) => problems.extend(print_records(&logs, &mut output)?),
+            (None, Some(_)) => {
+                problems.extend(print_records(&logs, &mut output)?);
+                if self.partition.is_none() {
+                    let found = counted(logs.len(), "partition");
+                    warn(&format!(
+                        "this directory has {found} of the topic; export any others from their directories"
+                    ));
+                }
+            }
             (None, None) => output.table(&list(&logs))?,
         }
-        Failure::because("everything readable is there, but records may be missing", problems)
+        Failure::because("everything readable is there, but some records are missing or in doubt", problems)
     }
 
     fn selected(&self, dir: &StoppedDir) -> Result<Vec<StoredLog>, Failure> {
@@ -56,6 +69,8 @@ impl ExportArgs {
         };
         let mut logs =
             Vec::from_iter(dir.groups().filter(|it| is_wanted(dir.name(*it))).filter_map(|it| dir.log(it)));
+        // A replica that has moved away leaves an empty log.
+        logs.retain(|log| log.last_term > 0);
         logs.sort_by_cached_key(|log| (log.records.topic.clone(), log.records.partition));
         if logs.is_empty() && self.topic.is_some() {
             return Err(Failure::new("this directory has no such partition: leave out --topic to list them"));
@@ -78,18 +93,18 @@ fn list(logs: &[StoredLog]) -> Table {
     table
 }
 
-/// Returns what is missing.
+/// Returns what is missing or in doubt.
 fn print_records(logs: &[StoredLog], output: &mut Output) -> Result<Vec<String>, Failure> {
     let mut problems = Vec::new();
     for log in logs {
-        let unreadable = log.records.export(&mut output.writer(Escapes::Json))?;
-        problems.extend(problem(log, unreadable));
+        let doubts = log.records.export(&mut output.writer(Escapes::Json))?;
+        problems.extend(describe(log, &doubts));
     }
     output.flush()?;
     Ok(problems)
 }
 
-/// Returns what is missing.
+/// Returns what is missing or in doubt.
 fn write_files(logs: &[StoredLog], folder: &Path, output: &mut Output) -> Result<Vec<String>, Failure> {
     fs::create_dir_all(folder).map_err(|error| format!("can't create {}: {error}", folder.display()))?;
     let logs = Vec::from_iter(logs.iter().filter(|log| !log.offsets.is_empty()));
@@ -98,9 +113,9 @@ fn write_files(logs: &[StoredLog], folder: &Path, output: &mut Output) -> Result
     for (done, log) in logs.iter().enumerate() {
         status.show(&format!("exported {done} of {}", counted(logs.len(), "partition")));
         let path = folder.join(file_name(log));
-        let unreadable =
+        let doubts =
             write_file(log, &path).map_err(|error| format!("can't write {}: {error}", path.display()))?;
-        problems.extend(problem(log, unreadable));
+        problems.extend(describe(log, &doubts));
         table.row([json!(log.records.topic), json!(log.records.partition), json!(path.to_string_lossy())]);
     }
     drop(status);
@@ -118,24 +133,34 @@ fn file_name(StoredLog { records, last_term, offsets, .. }: &StoredLog) -> Strin
     )
 }
 
-/// Returns the number of unreadable places. A file has its name only once it is complete.
-fn write_file(log: &StoredLog, path: &Path) -> io::Result<usize> {
+/// A file has its name only once it is complete.
+fn write_file(log: &StoredLog, path: &Path) -> io::Result<Doubts> {
     let unfinished = path.with_extension("part");
     let mut out = BufWriter::new(File::create(&unfinished)?);
-    let unreadable = log.records.export(&mut out)?;
+    let doubts = log.records.export(&mut out)?;
     out.flush()?;
     out.get_ref().sync_all()?;
     // A corrupt copy must not replace the export of an intact one.
-    let is_worse = unreadable > 0
+    let is_worse = !doubts.unreadable.is_empty()
         && fs::metadata(path).is_ok_and(|it| fs::metadata(&unfinished).is_ok_and(|new| new.len() < it.len()));
-    if is_worse { fs::remove_file(&unfinished) } else { fs::rename(&unfinished, path) }.map(|()| unreadable)
+    if is_worse { fs::remove_file(&unfinished) } else { fs::rename(&unfinished, path) }.map(|()| doubts)
 }
 
-fn problem(log: &StoredLog, unreadable: usize) -> Option<String> {
+fn describe(log: &StoredLog, doubts: &Doubts) -> Vec<String> {
     let name = format!("{}-{}", log.records.topic, log.records.partition);
-    if log.lacks_snapshot {
-        Some(format!("{name}: the start of its log is corrupt, so any compacted records are left out"))
-    } else {
-        (unreadable > 0).then(|| format!("{name}: {} could not be read", counted(unreadable, "place")))
-    }
+    let snapshot = log
+        .lacks_snapshot
+        .then(|| format!("{name}: the start of its log is corrupt, so any compacted records are left out"));
+    let unreadable =
+        offsets(&doubts.unreadable).map(|at| format!("{name}: an entry at offset {at} could not be read"));
+    let undecided = offsets(&doubts.undecided)
+        .map(|at| format!("{name}: the transaction from offset {at} is exported, but may have been aborted"));
+    [snapshot, unreadable, undecided].into_iter().flatten().collect()
+}
+
+/// Names the first of them.
+fn offsets(all: &[i64]) -> Option<String> {
+    let mut named = Vec::from_iter(all.iter().take(MAX_NAMED_OFFSETS).map(ToString::to_string));
+    named.extend((all.len() > named.len()).then(|| format!("and {} more", all.len() - named.len())));
+    (!all.is_empty()).then(|| named.join(", "))
 }

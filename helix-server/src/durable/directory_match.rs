@@ -233,7 +233,8 @@ const fn without_primary(settings: Settings<'_>) -> &'static str {
         "If that is lost, list an empty directory in its place, and start with --replace-disk now: the node then \
          keeps the records of its other directories"
     } else {
-        "Only that has the topics of a single node. If it is lost, keep this directory, and start with new ones"
+        "Only that has the topics of a single node. If it is lost, keep this directory for `helix-server export`, \
+         and start with new ones"
     }
 }
 

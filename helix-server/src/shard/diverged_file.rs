@@ -128,7 +128,7 @@ impl DivergedFile {
         self.check_space(least_bytes)?;
         let file = self.directory.create(unfinished, 0)?;
         let mut out = BufWriter::with_capacity(BUFFER_BYTES, Appender { of: self, file: &*file, bytes: 0 });
-        let unreadable = self.with_section()?.export(&mut out)?;
+        let unreadable = self.with_section()?.export(&mut out)?.unreadable.len();
         out.flush()?;
         self.directory.rename(unfinished, name)?;
         self.directory.sync_dir().map(|()| unreadable)

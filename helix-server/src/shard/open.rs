@@ -145,7 +145,7 @@ impl Shard {
             Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
             Ok(Some(index)) if is_sole_voter && group == METADATA_GROUP => Err(format!(
                 "entry {index} is damaged and no other replica has it: nothing after it can be applied. Save the \
-                 records with `helix-server export --data-dir DIR --to FOLDER`, and start with an empty data \
+                 records of each log directory with `helix-server export --data-dir DIR --to FOLDER`, and start with an empty data \
                  directory. Then restore a backup, or produce the saved records"
             )),
             Err(Unreadable::NotNow(index)) => self.await_repair(group, recovered, index),

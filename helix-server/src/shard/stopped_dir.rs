@@ -68,7 +68,7 @@ impl StoppedDir {
             wal.lost_ends(&recovered)?.map(|_| "corruption may have destroyed the newest records");
         let doubt = loss.map(|loss| loss.to_string()).or(lost_ends.map(str::to_owned));
         let mut dir = Self { wal, recovered, names: partition_names::load(&root)?, doubt };
-        if dir.groups().any(|group| !dir.names.contains_key(&group)) {
+        if !dir.knows_all_names() {
             dir.add_names(&dir.metadata());
         }
         Ok(dir)
@@ -80,6 +80,10 @@ impl StoppedDir {
         let mut groups = Vec::from_iter(replicas.map(|it| it.to_raft()).filter(|it| *it != METADATA_GROUP));
         groups.sort_unstable();
         groups.into_iter()
+    }
+
+    pub(crate) fn knows_all_names(&self) -> bool {
+        self.groups().all(|group| self.names.contains_key(&group))
     }
 
     /// The topic and number. A partition whose name is unknown is number 0 of the topic `group-ID`.

@@ -35,6 +35,18 @@ pub(crate) struct Salvage {
     pub(crate) after: Option<LogIndex>,
 }
 
+/// What an export could not settle.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Doubts {
+    /// The offsets at or after which something was unreadable.
+    pub(crate) unreadable: Vec<i64>,
+    /// The first offsets of the exported transactions whose marker is missing, or may have been unreadable.
+    pub(crate) undecided: Vec<i64>,
+}
+
+/// The ends of the aborted transactions, by producer and first offset.
+type AbortedEnds = BTreeMap<(i64, i64), i64>;
+
 impl Salvage {
     pub(crate) fn log_start(&self) -> i64 {
         self.view.as_ref().map_or(self.stored_log_start, |view| view.log_start())
@@ -44,22 +56,22 @@ impl Salvage {
         self.view.as_ref().map_or_else(|| Arc::clone(&self.stored_section), |view| view.clean_section())
     }
 
-    /// Writes the lines of `consume --json`, without aborted records. Returns the number of unreadable places.
-    pub(crate) fn export(&self, out: &mut impl Write) -> io::Result<usize> {
+    /// Writes the lines of `consume --json`, without aborted records.
+    pub(crate) fn export(&self, out: &mut impl Write) -> io::Result<Doubts> {
         let section = self.clean_section();
-        let (aborted, mut unreadable) = (self.aborted(&section)?, 0);
+        let ((aborted, undecided), mut unreadable) = (self.outcomes(&section)?, Vec::new());
         let damaged = self.for_each_batch(&section, |header, batch| {
             let place = (header.producer_id, header.base_offset);
             let last = aborted.range((header.producer_id, 0)..=place).next_back();
             if !header.is_control() && last.is_none_or(|(_, end)| *end < header.base_offset) {
-                unreadable += usize::from(!self.export_batch(batch, out)?);
+                unreadable.extend((!self.export_batch(batch, out)?).then_some(header.base_offset));
             }
             Ok(())
         })?;
         if section != self.clean_section() {
             return Err(io::Error::other("compaction has changed them meanwhile"));
         }
-        Ok(damaged + unreadable)
+        Ok(Doubts { unreadable: [damaged, unreadable].concat(), undecided })
     }
 
     /// Returns whether all records were readable.
@@ -86,41 +98,61 @@ impl Salvage {
         }
     }
 
-    /// The ends of the aborted transactions, by producer and first offset.
-    fn aborted(&self, section: &CleanSection) -> io::Result<BTreeMap<(i64, i64), i64>> {
-        let (mut open, mut aborted) = (BTreeMap::new(), BTreeMap::new());
+    /// The aborted transactions, and the first offsets of those whose outcome is unknown.
+    fn outcomes(&self, section: &CleanSection) -> io::Result<(AbortedEnds, Vec<i64>)> {
+        let (mut open, mut aborted, mut after_gap) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let (mut next_offset, mut last_gap) = (0, 0);
         self.for_each_batch(section, |header, batch| {
             let BatchHeader { producer_id, base_offset, .. } = *header;
+            if std::mem::replace(&mut next_offset, header.next_offset()) < base_offset {
+                last_gap = base_offset;
+            }
             if let Some(marker) = Marker::decode(batch) {
-                let first = open.remove(&producer_id).filter(|_| !marker.is_commit);
-                aborted.extend(first.map(|first| ((producer_id, first), base_offset)));
+                let first = open.remove(&producer_id);
+                // The marker may be that of the producer's next transaction.
+                after_gap.extend(first.filter(|first| marker.is_commit && *first < last_gap));
+                aborted.extend(
+                    first.filter(|_| !marker.is_commit).map(|first| ((producer_id, first), base_offset)),
+                );
             } else if header.needs_marker() && base_offset >= section.end {
                 // A clean section has no aborted records.
                 open.entry(producer_id).or_insert(base_offset);
             }
             Ok(())
         })?;
-        Ok(aborted)
+        Ok((aborted, after_gap.into_iter().chain(open.into_values()).collect()))
     }
 
-    /// Returns the number of damaged entries, which it skips.
+    /// Skips damaged entries. Returns for each of them the offset after the batch before it.
     fn for_each_batch(
         &self,
         section: &CleanSection,
         mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
-    ) -> io::Result<usize> {
-        let segments = section.segments.iter().map(|segment| segment.id.group());
-        segments.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
+    ) -> io::Result<Vec<i64>> {
+        let (mut damaged, mut next_offset) = (Vec::new(), self.log_start());
+        for group in section.segments.iter().map(|segment| segment.id.group()).chain([self.group.to_wal()]) {
+            self.scan(group, |batch| {
+                let Some(batch) = batch else {
+                    damaged.push(next_offset);
+                    return Ok(());
+                };
+                let header = BatchHeader::parse(batch).map_err(io::Error::other)?;
+                next_offset = header.next_offset();
+                visit(&header, batch)
+            })?;
+        }
+        Ok(damaged)
     }
 
+    /// Visits `None` for a damaged entry.
     fn scan(
         &self,
         group: GroupId,
-        visit: &mut impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
-    ) -> io::Result<usize> {
-        let Some(bounds) = self.wal.bounds(group) else { return Ok(1) };
+        mut visit: impl FnMut(Option<&Bytes>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Some(bounds) = self.wal.bounds(group) else { return visit(None) };
         let after = self.after.filter(|_| group == self.group.to_wal()).map_or(0, |it| it.0);
-        let (mut next, mut damaged, mut limit) = (bounds.start_index.0.max(after) + 1, 0, READ_LIMIT);
+        let (mut next, mut limit) = (bounds.start_index.0.max(after) + 1, READ_LIMIT);
         while next <= bounds.last_index.0 {
             let entries = match self.wal.scan(group, LogIndex(next), limit) {
                 Err(ReadError::Damaged { index, .. }) if index.0 > next && limit.max_records > 1 => {
@@ -130,15 +162,17 @@ impl Salvage {
                 Err(ReadError::Damaged { .. }) => Vec::new(),
                 entries => entries.map_err(io::Error::other)?,
             };
-            damaged += usize::from(entries.is_empty());
+            if entries.is_empty() {
+                visit(None)?;
+            }
             (next, limit) = (next + entries.len().max(1) as u64, READ_LIMIT);
             let with_records =
                 entries.iter().filter(|it| CleanedSegmentId::of(group).is_some() || has_records(&it.record));
             for batch in with_records.flat_map(|entry| slices::batches(&entry.record.payload)) {
-                visit(&BatchHeader::parse(&batch).map_err(io::Error::other)?, &batch)?;
+                visit(Some(&batch))?;
             }
         }
-        Ok(damaged)
+        Ok(())
     }
 }
 
@@ -190,7 +224,7 @@ mod tests {
             }
             .export(&mut out)
             .unwrap(),
-            0
+            Doubts { unreadable: Vec::new(), undecided: vec![5] }
         );
         let lines = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();
         assert_eq!(Vec::from_iter(lines.map(|line| line.unwrap()["offset"].clone())), [1, 5]);

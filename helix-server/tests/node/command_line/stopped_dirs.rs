@@ -83,5 +83,5 @@ async fn an_export_passes_a_corrupt_record_and_says_so() {
     }
     let ran = export(directory.path(), &["--topic", "orders"]);
     assert_eq!((ran.succeeded, values(&ran.out)), (false, vec!["second".to_owned(), "fourth".to_owned()]));
-    assert_has(ran.errors, "orders-0: 1 place could not be read");
+    assert_has(ran.errors, "orders-0: an entry at offset 2 could not be read");
 }
