@@ -14,6 +14,8 @@ use crate::levels::Level;
 
 /// While all nodes are well, pairs are checked only this often.
 const CALM_TICKS: u64 = 40;
+/// The election timeouts for which a follower may lag that has just been sick.
+const RELAPSE_TIMEOUTS: u64 = 4;
 
 impl Shard {
     /// Finds the pairs that wait for their other replica, and wakes the task that asks for votes.
@@ -62,10 +64,13 @@ impl Shard {
 
     fn patience_ticks(&self, group: GroupId, status: &Status) -> Option<u64> {
         let (members, me) = (&status.membership, self.context.me);
-        let max_lag_ticks = self.max_lag_ticks();
+        let max_lag_ticks = |follower| match self.peers.is_on_probation(group, follower) {
+            true => self.max_lag_ticks().min(RELAPSE_TIMEOUTS * self.timeout_ticks()),
+            false => self.max_lag_ticks(),
+        };
         let followers = || status.progress.iter().filter(|it| members.is_voter(it.replica));
         let is_served = status.quorum_contact && (status.leader_ready || status.role != Role::Leader);
-        if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks)
+        if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks(it.replica))
             || members.all_voters().into_iter().any(|it| it != me && self.peers.holds_up_pair(group, it))
         {
             Some(if self.peers.yields_to_partner(group) { self.steady_ticks() } else { self.timeout_ticks() })

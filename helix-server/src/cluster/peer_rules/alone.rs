@@ -41,6 +41,11 @@ impl PeerSnapshot {
         matches!(self.replica_fitness(disk, group), Fitness::Fit | Fitness::Demoted)
     }
 
+    /// Whether a sickness of this replica has only just ended. It may show again under load.
+    pub(crate) fn is_on_probation(&self, group: GroupId, disk: ReplicaId) -> bool {
+        self.replica_fitness(disk, group) == Fitness::Recovered
+    }
+
     /// Whether this replica should take the vote of a partner that is stopping.
     pub(crate) fn outlasts(&self, group: GroupId, partner: ReplicaId) -> bool {
         self.is_stopping(partner) && !self.is_stopping(self.me) && self.can_continue_alone(group)

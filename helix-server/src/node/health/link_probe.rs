@@ -23,7 +23,7 @@ const EARLIER_SAMPLES: usize = 8;
 const PROBE_PAUSE: Duration = Duration::from_secs(4);
 /// In this time, a sound link carries what the one to the partners does in `PARTNER_TIME`.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
-const PARTNER_TIME: Duration = Duration::from_secs(2);
+const PARTNER_TIME: Duration = Duration::from_secs(5);
 const MIN_PROBE_BYTES: u64 = 4 << 10;
 /// One third node may have a slow link itself.
 const MAX_THIRD_NODES: usize = 2;
@@ -103,8 +103,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_probe_has_what_the_partner_gets_in_two_seconds() {
-        for (bytes, expected) in [(0, 4096), (600_000, 120_000), (80 << 20, 4 << 20)] {
+    fn a_probe_has_what_the_partner_gets_in_five_seconds() {
+        for (bytes, expected) in [(0, 4096), (600_000, 300_000), (80 << 20, 4 << 20)] {
             assert_eq!(probe_bytes(bytes, Duration::from_secs(10)), expected);
         }
     }
