@@ -429,9 +429,10 @@ async fn a_transaction_whose_marker_is_destroyed_commits_only_if_its_coordinator
         let mut writer = Writer::new(&cluster.node, TOPIC, "shop", LONG_MS).await;
         writer.write("the only record", 1).await.unwrap();
         writer.end(is_commit).await.unwrap();
-        until("the end", async || cluster.run("transactions list").out.contains("Complete").then_some(()))
-            .await;
-        cluster.run_with("produce later", "a later frame\n").ok();
+        // Until its fourth record, the coordinator would send the marker again.
+        let stored = || cluster.run("consume __transaction_state --print offset").out.lines().count();
+        until("the stored end", async || (stored() >= 4).then_some(())).await;
+        cluster.run("topics create later").ok();
         copy_as_after_a_crash(first.path(), directory.path());
         cluster.node.end().await;
         destroy_last_header(directory.path(), b"the only record");
