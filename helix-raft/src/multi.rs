@@ -264,6 +264,16 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.assume_first_membership(cx, first));
     }
 
+    /// The same for a replica that may still be recovering, if the group has three or more voters and they are
+    /// still its founders. If it has the longest log, no other replica could be elected.
+    pub fn assume_unchanged_membership(
+        &mut self,
+        id: GroupId,
+        unchanged: impl FnOnce() -> Option<Membership>,
+    ) {
+        self.with_group(id, |group, cx| group.assume_unchanged_membership(cx, unchanged));
+    }
+
     /// Tells a replica of a *floor*: a configuration, not a joint one, that was committed in its own term. A
     /// replica whose log ends before it neither campaigns nor gets this one's vote. That lets replicas which
     /// the floor excludes give up their logs and return later: without it, they would elect a replica that

@@ -596,3 +596,31 @@ fn only_groups_with_news_count_as_touched() {
     raft.propose(GroupId(3), vec![1]).unwrap();
     assert_eq!([raft.take_touched(), raft.take_touched()], [vec![GroupId(3)], vec![]]);
 }
+
+#[test]
+fn a_refilled_replica_with_the_longest_log_leads_once_it_knows_the_founders() {
+    let (group, founders) = (GroupId(1), Membership::of_voters((1..=3).map(ReplicaId).collect()));
+    let mut cluster = Cluster::new(0, 1 << 20);
+    for (id, membership, last) in
+        [(1, Membership::default(), 2), (2, founders.clone(), 1), (3, founders.clone(), 1)]
+    {
+        let mut options = GroupOptions::new(membership, Durability::PageCache);
+        (options.last_index, options.last_term, options.terms) =
+            (Index(last), Term(1), vec![(Index(1), Term(1))]);
+        (options.hard_state, options.recovering) = (HardState { term: Term(1), vote: None }, true);
+        cluster.node(id).add_group(group, options).expect("a new group");
+    }
+    let leader_later = |cluster: &mut Cluster| {
+        for _ in 0..1000 {
+            cluster.nodes.values_mut().for_each(Raft::tick);
+            cluster.settle();
+        }
+        cluster.node(1).status(group).expect("the group").leader
+    };
+    assert_eq!(leader_later(&mut cluster), None);
+    let pair = Membership::of_voters(vec![ReplicaId(1), ReplicaId(2)]);
+    cluster.node(1).assume_unchanged_membership(group, || Some(pair));
+    assert_eq!(leader_later(&mut cluster), None);
+    cluster.node(1).assume_unchanged_membership(group, || Some(founders));
+    assert_eq!(leader_later(&mut cluster), Some(ReplicaId(1)));
+}

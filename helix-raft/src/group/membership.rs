@@ -27,8 +27,22 @@ impl<P: Payload> Group<P> {
         cx: &Context,
         first: impl FnOnce() -> Option<Membership>,
     ) {
-        let is_filled =
-            !self.recovering && self.log.last().index > Index::ZERO && self.floor.index == Index::ZERO;
+        if !self.recovering {
+            self.assume_membership(cx, first);
+        }
+    }
+
+    /// A recovering replica needs the vote of every voter. One of two could have missed that it was alone.
+    pub(crate) fn assume_unchanged_membership(
+        &mut self,
+        cx: &Context,
+        unchanged: impl FnOnce() -> Option<Membership>,
+    ) {
+        self.assume_membership(cx, || unchanged().filter(|it| it.voters.len() > 2));
+    }
+
+    fn assume_membership(&mut self, cx: &Context, first: impl FnOnce() -> Option<Membership>) {
+        let is_filled = self.log.last().index > Index::ZERO && self.floor.index == Index::ZERO;
         if is_filled
             && self.membership().voters.is_empty()
             && let Some(first) = first().filter(|it| it.is_voter(cx.me()))

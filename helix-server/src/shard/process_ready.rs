@@ -176,6 +176,7 @@ impl Shard {
         }
         if let Some(change) = ready.role_changed {
             self.on_role_changed(group, change);
+            self.assume_unchanged_founders(group);
         }
         if ready.leader_ready {
             self.on_leader_ready(group);

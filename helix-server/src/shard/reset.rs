@@ -144,5 +144,21 @@ impl Shard {
                 _ => hosted.get().find(group)?.2.founders.clone(),
             }))
         });
+        self.assume_unchanged_founders(group);
+    }
+
+    /// A replica that is still being filled may have the longest log after a second failure.
+    pub(super) fn assume_unchanged_founders(&mut self, group: GroupId) {
+        let hosted = &self.context.hosted;
+        self.raft.assume_unchanged_membership(group, || {
+            let hosted = hosted.get();
+            let (.., partition) = hosted.find(group)?;
+            let (founders, targets) = (&partition.founders, partition.target_replicas());
+            let is_unchanged = founders.len() == targets.len()
+                && founders.iter().all(|it| targets.contains(it))
+                && hosted.image.moves().of(group).is_none()
+                && hosted.image.takeovers().of(group).is_none();
+            is_unchanged.then(|| Membership::of_voters(founders.clone()))
+        });
     }
 }
