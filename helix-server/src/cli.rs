@@ -2,8 +2,7 @@
 
 mod help;
 
-use std::collections::HashMap;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,12 +13,11 @@ use thiserror::Error;
 
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
+use crate::commands::node_address::{default_data_dir, usual_addresses};
 use crate::commands::{ClusterCommand, Request, Tool, acls};
 use crate::config::REGISTRY_LISTEN;
 use crate::config::tiering;
-use crate::config::{
-    ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
-};
+use crate::config::{ConfigErrors, Gathered, Given, ServerConfig, parse_assignment};
 use crate::env::Env;
 use crate::ops::admin_client::NodeAddress;
 use crate::ops::force_election::{RecoverRequest, Selection};
@@ -320,10 +318,7 @@ impl RecoverArgs {
             (None, Some(http)) => vec![NodeAddress::Http(http.parse().map_err(|error| {
                 Cli::command().error(ErrorKind::ValueValidation, format!("--http: {error}"))
             })?)],
-            (None, None) => {
-                let http = HostPort::new("127.0.0.1", 9644);
-                vec![NodeAddress::DataDir(default_data_dir), NodeAddress::Http(http)]
-            }
+            (None, None) => usual_addresses(default_data_dir).into(),
         };
         Ok(Command::Recover { nodes, request: RecoverRequest { groups, force } })
     }
@@ -446,19 +441,6 @@ pub fn write_manual(directory: &Path) -> io::Result<()> {
     clap_mangen::generate_to(Cli::command(), directory)
 }
 
-/// The data directory of a server without `--data-dir` and without a configuration file.
-fn default_data_dir(environment: impl IntoIterator<Item = (OsString, OsString)>) -> PathBuf {
-    let mut set: HashMap<_, _> = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-    // In the image, it may be a volume that was mounted for Kafka.
-    if set.contains_key(OsStr::new(IMAGE_DATA_DIR))
-        && let Ok(config) = Gathered::read(set.clone(), None).resolve()
-    {
-        return config.data_dir;
-    }
-    let found = ["HELIX_DATA_DIR", IMAGE_DATA_DIR].into_iter().find_map(|name| set.remove(OsStr::new(name)));
-    found.map_or_else(|| "./helix-data".into(), PathBuf::from)
-}
-
 impl RunArgs {
     fn gather(self, environment: impl IntoIterator<Item = (OsString, OsString)>) -> Gathered {
         let mut gathered = Gathered::read(environment, self.config.as_deref());
@@ -506,7 +488,7 @@ impl RunArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{SETTINGS, WriteDurability};
+    use crate::config::{HostPort, SETTINGS, WriteDurability};
 
     fn parsed(line: &str) -> Result<Command, CliError> {
         parse(line.split_whitespace().map(OsString::from))

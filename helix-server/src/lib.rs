@@ -41,6 +41,7 @@ pub mod partition;
 mod pattern;
 pub mod peers;
 mod pieces;
+mod recovery;
 pub mod schemas;
 mod secrets;
 pub mod security;

@@ -20,6 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["net", "decoding"],
     &["monitor"],
     &["api"],
+    &["recovery"],
     &["coordinator"],
     &["broker"],
     &["tier"],

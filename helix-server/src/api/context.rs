@@ -17,6 +17,7 @@ use crate::coordinator::schema_registry::SchemaRegistry;
 use crate::coordinator::share::service::Shares;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
+use crate::recovery::RecoveryPlans;
 use crate::security::principal::Principal;
 use crate::security::stand_in::SaltSecret;
 use crate::security::users::UserDirectory;
@@ -35,6 +36,7 @@ pub struct Services {
     pub(crate) salt_secret: SaltSecret,
     /// The recent past, for the console.
     pub(crate) journal: Mutex<Journal>,
+    pub(crate) recovery: RecoveryPlans,
 }
 
 impl Services {

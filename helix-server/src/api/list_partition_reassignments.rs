@@ -18,6 +18,7 @@ use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
 use crate::controller::moves::Move;
 use crate::ops::conditions::CONDITIONS_TAG;
 use crate::ops::move_report::{MOVES_TAG, WARNINGS_TAG};
+use crate::ops::recovery_plan::ADVICE_TAG;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 pub(super) async fn handle(
@@ -37,6 +38,10 @@ pub(super) async fn handle(
     if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG) {
         let findings = serde_json::to_vec(&context.broker().health().view().findings);
         response.unknown_tagged_fields.extend(findings.ok().map(|json| (CONDITIONS_TAG, json.into())));
+    }
+    if request.unknown_tagged_fields.contains_key(&ADVICE_TAG) {
+        let advice = serde_json::to_vec(&context.services.recovery.recent(context.broker()).await.advice());
+        response.unknown_tagged_fields.extend(advice.ok().map(|json| (ADVICE_TAG, json.into())));
     }
     let image = context.broker().image();
     let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();

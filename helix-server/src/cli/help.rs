@@ -8,7 +8,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Cluster administration", &["cluster", "node", "configs"]),
     ("Security", &["users", "user", "acls", "quotas"]),
     ("Migration and recovery", &["mirror", "backup", "tier", "recover", "export"]),
-    ("Diagnostics", &["check", "doctor", "wal", "workload"]),
+    ("Diagnostics", &["check", "doctor", "report", "wal", "workload"]),
     ("Help and shell setup", &["completions", "man", "help"]),
 ];
 

@@ -18,6 +18,7 @@ use crate::ops::conditions::{CONDITIONS_TAG, Finding};
 use crate::ops::move_report::{
     MOVES_TAG, MoveAction, MoveReport, NodeAction, Rebalance, RebalancePlan, WARNINGS_TAG, Warning,
 };
+use crate::ops::recovery_plan::ADVICE_TAG;
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -44,6 +45,11 @@ impl Cluster {
     /// Likewise.
     pub(crate) async fn conditions(&mut self) -> Result<Option<Vec<Finding>>, ClientError> {
         self.report(CONDITIONS_TAG).await
+    }
+
+    /// What to do about partitions without a leader. Likewise.
+    pub(crate) async fn recovery_advice(&mut self) -> Result<Option<Vec<String>>, ClientError> {
+        self.report(ADVICE_TAG).await
     }
 
     async fn report<T: DeserializeOwned>(&mut self, tag: i32) -> Result<Option<T>, ClientError> {

@@ -21,6 +21,14 @@ impl Confirmation {
         !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
+    /// Like [`Self::ask`], but a missing terminal means no.
+    pub(super) fn demand(self, preview: &str) -> Result<(), Failure> {
+        if self.yes || self.is_needed() {
+            return self.ask(preview);
+        }
+        Err(Failure::new(format!("{preview} To accept that, add --yes; nothing was changed")))
+    }
+
     /// Shows what will change, and fails unless the user agrees.
     pub(super) fn ask(self, preview: &str) -> Result<(), Failure> {
         if !self.is_needed() {

@@ -21,6 +21,7 @@ mod metrics;
 mod mirror;
 mod moving;
 mod node;
+pub(crate) mod node_address;
 mod output;
 pub mod password;
 mod position;
@@ -28,6 +29,7 @@ mod produce;
 mod progress;
 mod quotas;
 mod record_format;
+mod report;
 mod retention;
 mod schemas;
 mod selection;
@@ -56,7 +58,7 @@ pub enum ClusterCommand {
     Consume(consume::ConsumeArgs),
     /// List, describe and delete consumer groups, and reset their offsets
     Groups(groups::GroupsArgs),
-    /// List, describe and abort transactions
+    /// List, describe and end transactions
     Transactions(transactions::TransactionsArgs),
     /// Show, set and unset the configurations of topics, groups and brokers
     Configs(configs::ConfigsArgs),
@@ -108,6 +110,8 @@ pub enum Tool {
     Tier(tier::TierArgs),
     /// List and export the records of a log directory without a node, also of one that a node refuses
     Export(export::ExportArgs),
+    /// Write an archive for a bug report, with the state of every node. It has no records and no secrets
+    Report(report::ReportArgs),
 }
 
 impl Tool {
@@ -121,6 +125,7 @@ impl Tool {
             Self::Schemas(args) => block_on(Box::pin(args.run())),
             Self::Tier(args) => block_on(Box::pin(args.run())),
             Self::Export(args) => args.run(),
+            Self::Report(args) => args.run(),
             Self::Backup(args) => block_on(Box::pin(args.run())),
         }
     }

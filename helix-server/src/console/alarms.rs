@@ -47,6 +47,7 @@ pub(super) enum Link {
     Message { topic: String, partition: i32, offset: i64 },
     Group { group: String },
     Disks,
+    Recovery,
 }
 
 impl Alarm {
@@ -67,6 +68,8 @@ pub(super) struct Findings {
     /// Nodes that don't respond, with their hosts.
     pub(super) down: Vec<(NodeId, String)>,
     pub(super) without_leader: Affected,
+    /// What the plan of a recovery advises for them.
+    pub(super) recovery: Vec<String>,
     pub(super) lacking_replicas: Affected,
     pub(super) disks: Vec<(NodeId, DiskSpace)>,
     /// The certificates of this node.
@@ -95,12 +98,6 @@ impl Findings {
         for Finding { title, advice, is_fault, .. } in &self.conditions {
             add(if *is_fault { Level::Error } else { Level::Warning }, title.clone(), advice.clone());
         }
-        if self.without_leader.count() > 0 {
-            let names = self.without_leader.names();
-            let advice =
-                format!("Clients can't read or write {names}. Start the nodes that hold their replicas.");
-            add(Level::Error, title_of(&self.without_leader, ["is", "are"], "offline (no leader)"), advice);
-        }
         if self.lacking_replicas.count() > 0 {
             let names = self.lacking_replicas.names();
             let advice = match self.down.is_empty() {
@@ -122,11 +119,19 @@ impl Findings {
             let sentences = Vec::from_iter(self.own.iter().map(|text| sentence_case(text) + "."));
             add(Level::Error, "This node needs attention".to_owned(), sentences.join(" "));
         }
+        alarms.extend(self.offline());
         alarms.extend(self.disks.iter().filter_map(|(node, space)| disk(*node, *space)));
         alarms.extend(self.certificates.iter().filter_map(|used| certificate(used, self.now_s)));
         alarms.extend(self.consumers.iter().cloned());
         alarms.order_by_key(|alarm| alarm.level);
         alarms
+    }
+
+    fn offline(&self) -> Option<Alarm> {
+        let offline = Some(&self.without_leader).filter(|it| it.count() > 0)?;
+        let title = title_of(offline, ["is", "are"], "offline (no leader)");
+        let advice = format!("Clients can't read or write {}. {}", offline.names(), self.recovery.join(" "));
+        Some(Alarm { links: vec![Link::Recovery], ..Alarm::new(Level::Error, title, advice) })
     }
 }
 

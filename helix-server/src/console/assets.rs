@@ -51,6 +51,7 @@ pub(super) const ASSETS: &[Asset] = &[
     asset!(SCRIPT, "overview.js"),
     asset!(SCRIPT, "page.js"),
     asset!(SCRIPT, "quotas.js"),
+    asset!(SCRIPT, "recovery.js"),
     asset!(SCRIPT, "search.js"),
     asset!(SCRIPT, "search_form.js"),
     asset!(SCRIPT, "settings.js"),

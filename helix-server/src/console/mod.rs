@@ -33,6 +33,7 @@ mod overview;
 mod pages;
 mod question;
 mod quotas;
+mod recovery;
 mod refusal;
 mod registry_port;
 mod resets;

@@ -69,13 +69,15 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     // Counting ten thousand partitions takes milliseconds.
     let mut survey = viewer.blocking(move |_| survey(&surveyed)).await?;
     let sees_cluster = viewer.sees_cluster();
-    let (nodes, blocking, stalls, moves, of_store) = tokio::join!(
+    let (nodes, blocking, stalls, moves, of_store, plan) = tokio::join!(
         nodes(viewer, &survey.places, sees_cluster),
         transactions::alarms(viewer, |_| true),
         stuck::stalls_in_turn(viewer, &console.stall_checks),
         moves(viewer),
         broker.tier_warnings(),
+        super::recovery::visible_plan(viewer),
     );
+    survey.findings.recovery = plan.advice();
     survey.findings.consumers = [stuck::alarms(&stalls), blocking].concat();
     let down = nodes.iter().filter(|row| !row.is_alive);
     survey.findings.down = down.map(|row| (row.node, row.host.clone())).collect();

@@ -18,7 +18,7 @@ use super::refusal::Refusal;
 use super::turns::{Turn, Turns};
 use super::viewer::Viewer;
 use super::{
-    Console, access, assets, changes, configs, groups, history, messages, overview, quotas, resets,
+    Console, access, assets, changes, configs, groups, history, messages, overview, quotas, recovery, resets,
     subject_changes, subjects, topics, writing,
 };
 use crate::ids::NodeId;
@@ -148,6 +148,7 @@ impl Console {
         match call {
             "overview" => Answer::of(&overview::show(self, viewer).await?),
             "history" => Answer::of(&history::show(viewer, &read(body)?).await?),
+            "recovery" => Answer::of(&recovery::show(viewer, &read(body)?).await),
             "disks" => Answer::of(&topics::disks(viewer, read(body)?).await?),
             "topics" => Answer::of(&topics::list(viewer, &read(body)?).await),
             "topic" => Answer::of(&topics::show(viewer, &read(body)?).await?),

@@ -25,6 +25,7 @@ pub mod placement;
 pub mod proposed;
 mod racks;
 mod reassign;
+pub(crate) mod recovery_rules;
 pub mod registration;
 pub(crate) mod room;
 #[cfg(test)]

@@ -148,6 +148,10 @@ impl ClusterImage {
         self.reassign(Reason::Nodes, &cancelled);
     }
 
+    pub(crate) fn can_drain(&self, node: NodeId) -> bool {
+        self.check_drain(node).is_ok()
+    }
+
     /// Internal topics shrink with the cluster.
     fn check_drain(&self, node: NodeId) -> Result<(), String> {
         let remaining = self.staying_nodes().filter(|other| *other != node).count();

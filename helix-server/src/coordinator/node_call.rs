@@ -21,7 +21,9 @@ use crate::broker::Broker;
 use crate::broker::node_calls::RESPONSE_TIMEOUT;
 use crate::broker::returns::Returns;
 use crate::broker::usage::{RemoteUsage, Usage};
+use crate::controller::recovery_rules::Survey;
 use crate::ids::NodeId;
+use crate::ops::force_election::Forced;
 use crate::ops::journal::{Excerpt, RackRates, Stall};
 use crate::ops::node_access::NodeAccess;
 use crate::ops::transaction_report::BlockingTransaction;
@@ -92,6 +94,12 @@ pub(crate) enum NodeCall {
     FetchProbe(u32, Returns<String>),
     /// Asks the coordinator of this partition whether it has committed the last transaction of this producer.
     HasCommitted(Member, i64, Returns<bool>),
+    /// Asks for the node's replicas that have no leader.
+    Survey(Returns<Survey>),
+    /// Forces these groups without the replicas of these lost nodes. It may be repeated.
+    Force(Vec<GroupId>, BTreeSet<NodeId>, Returns<Result<Vec<(GroupId, Forced)>, String>>),
+    /// Asks for the node's files of a bug report.
+    BugReport(Returns<BTreeMap<String, String>>),
 }
 
 /// What a node asks another one for the console.
@@ -136,9 +144,13 @@ impl NodeCall {
             | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
             Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
             Self::Probe(..) => Protocol::PROBES,
-            Self::Outages(_) | Self::DamageEnd(..) | Self::FetchProbe(..) | Self::HasCommitted(..) => {
-                Protocol::RECOVERY
-            }
+            Self::Outages(_)
+            | Self::DamageEnd(..)
+            | Self::FetchProbe(..)
+            | Self::HasCommitted(..)
+            | Self::Survey(_)
+            | Self::Force(..)
+            | Self::BugReport(_) => Protocol::RECOVERY,
         }
     }
 }
@@ -255,6 +267,23 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn has_committed(self, partition: Member, producer_id: i64) -> Option<bool> {
         self.ask(|it| NodeCall::HasCommitted(partition, producer_id, it)).await
+    }
+
+    pub(crate) async fn survey(self, limit: Duration) -> Option<Survey> {
+        Self { timeout: limit, ..self }.ask(NodeCall::Survey).await
+    }
+
+    pub(crate) async fn force(
+        self,
+        groups: Vec<GroupId>,
+        lost: BTreeSet<NodeId>,
+        limit: Duration,
+    ) -> Option<Result<Vec<(GroupId, Forced)>, String>> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Force(groups, lost, it)).await
+    }
+
+    pub(crate) async fn bug_report(self, limit: Duration) -> Option<BTreeMap<String, String>> {
+        Self { timeout: limit, ..self }.ask(NodeCall::BugReport).await
     }
 
     pub(crate) async fn outages(self) -> Option<Vec<(ReplicaId, Option<Duration>)>> {

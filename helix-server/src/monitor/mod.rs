@@ -2,6 +2,7 @@
 
 mod affected;
 
+pub(crate) mod bug_report;
 pub(crate) mod open_transactions;
 pub(crate) mod recorder;
 pub(crate) mod reports;

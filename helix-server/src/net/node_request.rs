@@ -8,11 +8,12 @@ use crate::api::Services;
 use crate::api::access_warnings;
 use crate::broker::user_calls::Caller;
 use crate::coordinator::markers;
-use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::node_call::{NodeCall, probe_payload};
 use crate::coordinator::transactions::call::Origin;
 use crate::coordinator::{lag, share};
 use crate::ids::NodeId;
-use crate::monitor::{open_transactions, reports, unread};
+use crate::monitor::{bug_report, open_transactions, reports, unread};
+use crate::recovery::survey;
 use crate::versioned;
 
 /// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own
@@ -82,12 +83,15 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             }
             NodeCall::Access(returns) => returns.encode(&access_warnings::here(services)),
             NodeCall::Probe(_, returns) => returns.encode(&()),
-            NodeCall::FetchProbe(bytes, returns) => {
-                returns.encode(&crate::coordinator::node_call::probe_payload(bytes))
-            }
+            NodeCall::FetchProbe(bytes, returns) => returns.encode(&probe_payload(bytes)),
             NodeCall::HasCommitted(partition, producer_id, returns) => {
                 returns.encode(&services.transactions.has_committed_here(&partition, producer_id).await)
             }
+            NodeCall::Survey(returns) => returns.encode(&survey::of_this_node(&services.broker).await),
+            NodeCall::Force(groups, lost, returns) => {
+                returns.encode(&services.recovery.force_for_peer(&services.broker, groups, lost).await)
+            }
+            NodeCall::BugReport(returns) => returns.encode(&bug_report::of_this_node(services).await),
             NodeCall::Outages(returns) => returns.encode(&services.broker.liveness().outages()),
             NodeCall::DamageEnd(group, offset, returns) => returns
                 .encode(&services.broker.repairs().snapshot_transfers().damage_end(group, offset).await),

@@ -61,6 +61,7 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
         users,
         salt_secret,
         journal: Default::default(),
+        recovery: Default::default(),
     })
 }
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
-use helix_raft::{GroupId, ReplicaId};
+use helix_raft::{GroupId, ReplicaId, planted};
 
-use super::force_repair;
+use super::force_repair::{self, Order};
 use super::takeover::{Hosted, forced, given_up, history};
 use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
@@ -17,6 +17,7 @@ use crate::controller::takeover_rules::Standing;
 use crate::coordinator::schema_registry::note_possible_loss;
 use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
+use crate::recovery::survey;
 use crate::shard::mailbox::{Damage, ReplicaStatus};
 
 /// The command names the rest when it runs on their nodes.
@@ -48,57 +49,87 @@ impl Recovery {
                 Some(_) => unknown,
                 None => format!("this node has not registered yet, so for it {unknown}: see /health/ready"),
             })?;
-        let hosted = Hosted::all(&broker, &image, me);
-        let running = running_disks(&broker, &image);
-        let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
-        let (statuses, mut held_back) = standings(&broker, &image, selected.as_ref(), request.force).await;
-        for status in statuses {
-            let mut report = report(&image, &hosted, &status);
-            if let Some(reason) = held_back.remove(&status.group) {
-                reports.insert(status.group, GroupReport { forced: Some(Forced::Refused(reason)), ..report });
-                continue;
-            }
-            if request.force && report.waits() {
-                report.name += &remark_on_history(&broker, status.group);
-            }
-            if let Some(partition) = hosted.get(&status.group) {
-                attend_to_disks(&broker, &request, partition, &status, &mut report).await;
-            }
-            let assigned = match hosted.get(&status.group) {
-                Some(partition) => partition.assigned(),
-                None => running.iter().map(|place| place.replica).collect(),
-            };
-            let is_stranded =
-                |it: &Standing| report.waits() && status.damage.is_none() && !it.is_electable(&assigned);
-            if let Some(standing) = status.standing.filter(is_stranded) {
-                // A new replica doesn't hear from the leader before that adds it.
-                report.led_by = broker.live_leader(status.group).map(|node| node.get());
-                report.needs_takeover = report.waits();
-                let absent = hosted.get(&status.group).and_then(|partition| partition.absent);
-                let is_named = request.force && request.groups != Selection::All;
-                report.forced =
-                    absent.filter(|_| report.waits() && !is_named).map(|node| wait_for(&image, node));
-                stranded
-                    .extend((report.waits() && report.forced.is_none()).then_some((status.group, standing)));
-            }
-            reports.insert(status.group, report);
-        }
-        if request.force {
-            let forcing = forced::Request { broker: &broker, image: &image, me };
-            for (group, outcome) in take_over(&forcing, &request.groups, &hosted, &running, stranded).await {
-                reports.entry(group).and_modify(|report| report.forced = Some(outcome));
-            }
-        }
+        let order = Order { force: request.force, is_named: request.groups != Selection::All };
+        let reports = attend(&broker, &image, order, selected.as_ref(), &BTreeSet::new()).await;
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
     }
+}
+
+/// Forces these groups for `helix-server cluster recover`, without the replicas of the lost nodes.
+pub(super) async fn for_plan(
+    broker: &Broker,
+    groups: Vec<GroupId>,
+    lost: BTreeSet<NodeId>,
+) -> Result<Vec<(GroupId, Forced)>, String> {
+    if let Some(node) =
+        survey::heard_nodes(broker).intersection(&lost).next().filter(|_| !planted("heard-node-is-lost"))
+    {
+        return Err(format!("it hears node {node}, which is therefore not lost"));
+    }
+    let (order, groups) = (Order { force: true, is_named: true }, BTreeSet::from_iter(groups));
+    let reports = attend(broker, &broker.image(), order, Some(&groups), &lost).await;
+    Ok(reports.into_iter().filter_map(|(group, report)| Some((group, report.forced?))).collect())
+}
+
+/// Reports on the selected groups, and forces them if that is the order.
+async fn attend(
+    broker: &Broker,
+    image: &ClusterImage,
+    order: Order,
+    selected: Option<&BTreeSet<GroupId>>,
+    lost: &BTreeSet<NodeId>,
+) -> BTreeMap<GroupId, GroupReport> {
+    let me = broker.parts.cluster.own_disk();
+    let (mut hosted, mut running) = (Hosted::all(broker, image, me), running_disks(broker, image));
+    for places in hosted.values_mut().map(|it| &mut it.replicas).chain([&mut running]) {
+        places.retain(|place| !lost.contains(&place.node));
+    }
+    let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
+    let (statuses, mut held_back) = standings(broker, image, selected, order.force).await;
+    for status in statuses {
+        let mut report = report(image, &hosted, &status);
+        if let Some(reason) = held_back.remove(&status.group) {
+            reports.insert(status.group, GroupReport { forced: Some(Forced::Refused(reason)), ..report });
+            continue;
+        }
+        if order.force && report.waits() {
+            report.name += &remark_on_history(broker, status.group);
+        }
+        if let Some(partition) = hosted.get(&status.group) {
+            attend_to_disks(broker, order, partition, &status, &mut report).await;
+        }
+        let assigned = match hosted.get(&status.group) {
+            Some(partition) => partition.assigned(),
+            None => running.iter().map(|place| place.replica).collect(),
+        };
+        let is_stranded =
+            |it: &Standing| report.waits() && status.damage.is_none() && !it.is_electable(&assigned);
+        if let Some(standing) = status.standing.filter(is_stranded) {
+            // A new replica doesn't hear from the leader before that adds it.
+            report.led_by = broker.live_leader(status.group).map(|node| node.get());
+            report.needs_takeover = report.waits();
+            let absent = hosted.get(&status.group).and_then(|partition| partition.absent);
+            let is_named = order.force && order.is_named;
+            report.forced = absent.filter(|_| report.waits() && !is_named).map(|node| wait_for(image, node));
+            stranded.extend((report.waits() && report.forced.is_none()).then_some((status.group, standing)));
+        }
+        reports.insert(status.group, report);
+    }
+    if order.force {
+        let forcing = forced::Request { broker, image, me };
+        for (group, outcome) in take_over(&forcing, order.is_named, &hosted, &running, stranded).await {
+            reports.entry(group).and_modify(|report| report.forced = Some(outcome));
+        }
+    }
+    reports
 }
 
 /// Corruption here, or the offline directory of the other one of two replicas, keeps any election from
 /// succeeding.
 async fn attend_to_disks(
     broker: &Broker,
-    request: &RecoverRequest,
+    order: Order,
     partition: &Hosted,
     status: &ReplicaStatus,
     report: &mut GroupReport,
@@ -108,7 +139,7 @@ async fn attend_to_disks(
         |damage: &Damage| *damage == Damage::LostEnd || broker.running_leader(status.group).is_none();
     if let Some(damage) = status.damage.filter(counts) {
         report.led_by = None;
-        return force_repair::answer(broker, request, partition, damage, report).await;
+        return force_repair::answer(broker, order, partition, damage, report).await;
     }
     let offline =
         partition.replicas.iter().find(|place| broker.health().is_offline(place.replica, status.group));
@@ -176,7 +207,7 @@ fn wait_for(image: &ClusterImage, node: NodeId) -> Forced {
 /// may just not be mounted.
 async fn take_over(
     request: &forced::Request<'_>,
-    selection: &Selection,
+    is_named: bool,
     hosted: &BTreeMap<GroupId, Hosted>,
     running: &[ReplicaAssignment],
     stranded: Vec<(GroupId, Standing)>,
@@ -185,13 +216,13 @@ async fn take_over(
     for (group, standing) in stranded {
         if let Some(partition) = hosted.get(&group) {
             partitions.push((group, partition, standing));
-        } else if *selection == Selection::Metadata {
+        } else if group == METADATA_GROUP && is_named {
             outcomes.push((group, request.take_over_metadata(running, &standing).await));
         } else if group == METADATA_GROUP {
             outcomes.push((group, Forced::Refused(METADATA_BY_NAME.to_owned())));
         }
     }
-    outcomes.extend(request.take_over(&partitions, *selection != Selection::All).await);
+    outcomes.extend(request.take_over(&partitions, is_named).await);
     outcomes
 }
 

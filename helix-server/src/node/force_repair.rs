@@ -6,23 +6,31 @@ use super::takeover::Hosted;
 use crate::broker::Broker;
 use crate::entry::ToWal;
 use crate::ops::compaction_report::Repaired;
-use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, Selection};
+use crate::ops::force_election::{Forced, GroupReport};
 use crate::shard::mailbox::{Damage, ShardMessage};
 use crate::shard::repair::lost_entries::{DropError, LostEntries};
 
-/// Gives up the damaged entries if the request allows that. The report then has the loss, or the next step.
+/// What an operator wants for some groups.
+#[derive(Clone, Copy)]
+pub(super) struct Order {
+    pub(super) force: bool,
+    /// The operator has named the groups, which allows greater losses than `--all`.
+    pub(super) is_named: bool,
+}
+
+/// Gives up the damaged entries if the order allows that. The report then has the loss, or the next step.
 pub(super) async fn answer(
     broker: &Broker,
-    request: &RecoverRequest,
+    order: Order,
     partition: &Hosted,
     damage: Damage,
     report: &mut GroupReport,
 ) {
     if damage == Damage::LostEnd {
-        return answer_lost_end(broker, request, report).await;
+        return answer_lost_end(broker, order, report).await;
     }
     let has_other_copies = partition.least_replicas > 2 && matches!(damage, Damage::Entry(_));
-    if !request.force || (request.groups == Selection::All && !has_other_copies) {
+    if !order.force || (!order.is_named && !has_other_copies) {
         report.forced = Some(Forced::Refused(advice(damage).to_owned()));
         return;
     }
@@ -46,14 +54,14 @@ pub(super) async fn answer(
     });
 }
 
-/// The replica is open, so its shard has forced the election if the request says so.
-async fn answer_lost_end(broker: &Broker, request: &RecoverRequest, report: &mut GroupReport) {
+/// The replica is open, so its shard has forced the election if the order says so.
+async fn answer_lost_end(broker: &Broker, order: Order, report: &mut GroupReport) {
     let group = GroupId(report.group);
     let (end, in_doubt) = match broker.repairs().open_at_end(group).await {
         Ok(found) => found,
         Err(error) => return report.name += &format!(" (its log can't be examined: {error})"),
     };
-    if request.force {
+    if order.force {
         report.name +=
             &format!(" (any records from offset {end} on are LOST, and these offsets are used again)");
     } else {

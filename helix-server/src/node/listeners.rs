@@ -20,7 +20,7 @@ use crate::config::{HostPort, ServerConfig};
 use crate::env::open_files;
 use crate::net::listener::{self, Door};
 use crate::ops::admin_socket::{self, ADMIN_SOCKET, SocketFile};
-use crate::ops::http::{self, HttpState};
+use crate::ops::http::{self, ClusterHandler, HttpState};
 use crate::ops::https::HttpListener;
 use crate::ops::origin_check::OriginCheck;
 use crate::security::listener::Security;
@@ -51,6 +51,9 @@ pub trait Listeners: Send {
     fn kafka_addresses(&self, _listener: usize) -> Vec<IpAddr> {
         Vec::new()
     }
+
+    /// Sets what responds to `cluster recover` and `report`, before [`Self::serve_http`].
+    fn set_cluster_handler(&mut self, _handler: Arc<ClusterHandler>) {}
 
     /// Serves metrics and health until `stop` is true or its sender is dropped. The node has locked its data
     /// directory by now.
@@ -90,6 +93,7 @@ pub(super) struct TcpListeners {
     registry: Option<TcpListener>,
     origin_check: OriginCheck,
     data_dir: PathBuf,
+    cluster: Option<Arc<ClusterHandler>>,
 }
 
 impl TcpListeners {
@@ -108,6 +112,7 @@ impl TcpListeners {
             },
             origin_check: OriginCheck::of(config),
             data_dir: config.data_dir.clone(),
+            cluster: None,
         })
     }
 }
@@ -181,6 +186,10 @@ impl Listeners for TcpListeners {
         bound.into_iter().chain(is_dual_stack.then_some(Ipv4Addr::UNSPECIFIED.into())).collect()
     }
 
+    fn set_cluster_handler(&mut self, handler: Arc<ClusterHandler>) {
+        self.cluster = Some(handler);
+    }
+
     fn serve_http(
         &mut self,
         state: HttpState,
@@ -191,7 +200,7 @@ impl Listeners for TcpListeners {
         let listener = self.http.take().map(|listener| {
             HttpListener::new(listener, tls, open_files::max_http_connections(open_files::limit()))
         });
-        let names = self.origin_check.clone();
+        let (names, cluster) = (self.origin_check.clone(), self.cluster.take());
         let admin = listen_for_admin(&self.data_dir);
         Box::pin(async move {
             let stopped = |mut stop: watch::Receiver<bool>| async move {
@@ -200,7 +209,8 @@ impl Listeners for TcpListeners {
             let network = async {
                 if let Some(listener) = listener
                     && let Err(error) =
-                        http::serve_as(names, listener, state.clone(), stopped(stop.clone())).await
+                        http::serve_as(names, listener, state.clone(), cluster.clone(), stopped(stop.clone()))
+                            .await
                 {
                     error!(%error, "the HTTP server failed");
                 }
@@ -208,7 +218,14 @@ impl Listeners for TcpListeners {
             let local = async {
                 let state = state.clone().without_console();
                 if let Some((listener, _file)) = admin
-                    && let Err(error) = http::serve(listener, state, stopped(stop.clone())).await
+                    && let Err(error) = http::serve_as(
+                        OriginCheck::new([]),
+                        listener,
+                        state,
+                        cluster.clone(),
+                        stopped(stop.clone()),
+                    )
+                    .await
                 {
                     error!(%error, "the server of the admin socket failed");
                 }

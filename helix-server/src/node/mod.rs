@@ -8,6 +8,7 @@ mod broker_parts;
 mod can_stop;
 mod catching_up;
 mod cluster_reconciler;
+mod cluster_recovery;
 mod cut_links;
 mod dev;
 mod dir_balance;
@@ -83,6 +84,7 @@ use crate::shard::Shards;
 use crate::shard::mailbox::Mailboxes;
 use crate::watch;
 use can_stop::CanStop;
+use cluster_recovery::ClusterRecovery;
 use disk::DiskWatch;
 use engine::Engine;
 use events::Delivery;
@@ -216,6 +218,7 @@ fn new_parts(env: Env, config: Arc<ServerConfig>, shards: Shards) -> Parts {
         ready: Arc::default(),
         can_stop: CanStop::default(),
         recovery: Recovery::default(),
+        cluster_recovery: ClusterRecovery::default(),
         denials: Arc::default(),
         fatal,
         supervisor,
@@ -391,6 +394,7 @@ fn serve_health(
         let open = OpenAddresses::of_listeners(&parts.config, |listener| listeners.kafka_addresses(listener));
         listeners.serve_registry(console.registry_router(open), console.security(), stopped.clone())
     });
+    listeners.set_cluster_handler(parts.cluster_recovery.handler());
     let http = listeners.serve_http(state, console.security(), stopped);
     let serving = async { drop(futures_util::future::join_all(registry.into_iter().chain([http])).await) };
     (parts.env.start_job(Job::HttpListener, serving), stop)
@@ -517,6 +521,7 @@ fn joined_cluster(parts: &Parts, console: &Console, engine: &Engine, services: &
     broker_parts::watch_metrics(parts, services, &engine.cluster);
     parts.can_stop.join(engine.me, &services.broker.parts.founded, &services.broker);
     parts.recovery.join(engine.me.replica, &services.broker);
+    parts.cluster_recovery.join(services);
     console.open(services);
 }
 

@@ -6,6 +6,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 
 use super::can_stop::CanStop;
+use super::cluster_recovery::ClusterRecovery;
 use super::force_election::Recovery;
 use super::foreign_peers::ForeignPeers;
 use super::listeners::ListenError;
@@ -91,6 +92,7 @@ pub(super) struct Parts {
     pub(super) ready: Arc<ReadyClock>,
     pub(super) can_stop: CanStop,
     pub(super) recovery: Recovery,
+    pub(super) cluster_recovery: ClusterRecovery,
     pub(super) denials: Arc<DenialLog>,
 }
 

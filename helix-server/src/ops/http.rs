@@ -26,6 +26,7 @@ use super::missing_acls::{LEFT_OUT_PATH, MISSING_ACLS_PATH};
 use super::origin_check::{OriginCheck, Refusal, is_from_command};
 use super::readiness::{Readiness, ReadinessCheck};
 use crate::ops::force_election::{RECOVER_PATH, RecoverRequest, RecoverResponse};
+use crate::ops::recovery_plan::CLUSTER_PATH;
 use crate::security::authorizer::DenialLog;
 
 /// The format of [`Metrics::scrape`].
@@ -111,6 +112,10 @@ pub type StopCheck = dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync;
 /// the refusal, if it is one.
 pub type MetricsAccess = dyn Fn(HeaderMap, SocketAddr) -> BoxFuture<'static, Option<Response>> + Send + Sync;
 
+/// Handles the requests for the whole cluster, which are JSON. Returns the response as JSON, or a text for the
+/// operator.
+pub type ClusterHandler = dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<String, String>> + Send + Sync;
+
 /// Handles the requests of `helix-server recover`.
 pub type RecoveryHandler =
     dyn Fn(RecoverRequest) -> BoxFuture<'static, Result<RecoverResponse, String>> + Send + Sync;
@@ -156,14 +161,15 @@ pub async fn serve<L: Listener<Addr: fmt::Debug>>(
 where
     Caller: for<'a> Connected<IncomingStream<'a, L>>,
 {
-    serve_as(OriginCheck::new([]), listener, state, stop).await
+    serve_as(OriginCheck::new([]), listener, state, None, stop).await
 }
 
-/// The same for a node that has more names than its machine.
+/// The same for a node that has more names than its machine, and responds for its cluster.
 pub(crate) async fn serve_as<L: Listener<Addr: fmt::Debug>>(
     names: OriginCheck,
     listener: L,
     state: HttpState,
+    cluster: Option<Arc<ClusterHandler>>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()>
 where
@@ -172,6 +178,7 @@ where
     let console = state.console.clone();
     let admin = Router::new()
         .route(RECOVER_PATH, post(recover))
+        .route(CLUSTER_PATH, post(move |body| ask_cluster(cluster, body)))
         .route(MISSING_ACLS_PATH, denials(DenialLog::missing))
         .route(LEFT_OUT_PATH, denials(DenialLog::left_out))
         .route_layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
@@ -286,6 +293,14 @@ fn denials(list: fn(&DenialLog) -> Vec<String>) -> MethodRouter<HttpState> {
         ([(header::CONTENT_TYPE, JSON_TYPE)], lines).into_response()
     };
     post(answer)
+}
+
+async fn ask_cluster(handler: Option<Arc<ClusterHandler>>, body: Bytes) -> Response {
+    let Some(handler) = handler else { return StatusCode::NOT_FOUND.into_response() };
+    match handler(body.into()).await {
+        Ok(response) => ([(header::CONTENT_TYPE, JSON_TYPE)], response).into_response(),
+        Err(reason) => (StatusCode::CONFLICT, reason).into_response(),
+    }
 }
 
 async fn recover(State(state): State<HttpState>, body: Bytes) -> Response {

@@ -18,6 +18,7 @@ pub mod move_report;
 pub(crate) mod node_access;
 pub(crate) mod origin_check;
 pub mod readiness;
+pub(crate) mod recovery_plan;
 pub(crate) mod share_offsets;
 pub(crate) mod tier_report;
 pub mod transaction_report;

@@ -20,7 +20,7 @@ use helix_server::levels::{Level, SupportedLevels};
 use helix_server::node::listeners::{ListenError, Listeners};
 use helix_server::node::{self, NodeError};
 use helix_server::ops::force_election::{RecoverRequest, Selection};
-use helix_server::ops::http::{HttpState, RecoveryHandler};
+use helix_server::ops::http::{ClusterHandler, HttpState, RecoveryHandler};
 use helix_server::ops::metrics::Metrics;
 use helix_server::ops::readiness::ReadinessCheck;
 use helix_server::security::listener::Security;
@@ -71,6 +71,7 @@ struct Hardware {
     broker: Endpoint,
     /// What `helix-server recover` reaches while the process runs.
     recovery: Mutex<Option<Arc<RecoveryHandler>>>,
+    cluster: Mutex<Option<Arc<ClusterHandler>>>,
     /// What `/health/ready` shows while the process runs.
     readiness: Mutex<Option<Weak<ReadinessCheck>>>,
     /// What `/metrics` shows while the process runs.
@@ -178,6 +179,10 @@ struct SimListeners {
 impl Listeners for SimListeners {
     fn kafka_port(&self, _listener: usize) -> io::Result<u16> {
         Ok(9092)
+    }
+
+    fn set_cluster_handler(&mut self, handler: Arc<ClusterHandler>) {
+        *self.hardware.cluster.lock() = Some(handler);
     }
 
     fn serve_http(
@@ -290,6 +295,7 @@ impl Machine {
             mounts: AtomicU64::new(1),
             volume,
             recovery: Mutex::default(),
+            cluster: Mutex::default(),
             readiness: Mutex::default(),
             metrics: Mutex::default(),
             broker: Endpoint::new(None),
@@ -767,6 +773,16 @@ impl Machine {
             let response = recovery(RecoverRequest { groups, force: true }).await;
             tracing::info!(node, ?response, "the operator has used force");
         });
+    }
+
+    /// Sends a request of `helix-server cluster recover` to the running process.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) async fn ask_cluster(&self, request: serde_json::Value) -> Result<serde_json::Value, String> {
+        let (running, handler) =
+            self.running.as_ref().zip(self.hardware.cluster.lock().clone()).expect("it runs");
+        let (reply, response) = tokio::sync::oneshot::channel();
+        running.process.spawn(async move { drop(reply.send(handler(request.to_string().into()).await)) });
+        Ok(serde_json::from_str(&response.await.expect("it keeps running")?).expect("JSON"))
     }
 
     fn end(&mut self, crash: Crash) {

@@ -9,6 +9,7 @@ mod disks;
 mod jobs;
 mod last_copy;
 mod log_dirs;
+mod lost_nodes;
 mod many_topics;
 mod metadata;
 mod missing_data;

@@ -33,6 +33,10 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     let word = format!("{verdict:?}").to_lowercase();
     let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
+    let advice = match verdict {
+        Verdict::Unavailable => cluster.recovery_advice().await.ok().flatten().unwrap_or_default(),
+        Verdict::Healthy | Verdict::Degraded => Vec::new(),
+    };
     // They don't change the verdict: scripts wait for it during a rolling change.
     let warnings = cluster.warnings().await.ok().flatten();
     let mut warnings =
@@ -46,6 +50,7 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
         output.json(&json!({
             "verdict": word,
             "problems": problems,
+            "advice": advice,
             "warnings": warnings,
             "conditions": found,
             "controller": state.controller,
@@ -56,7 +61,9 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
         let (nodes, partitions) =
             (counted(state.nodes.len(), "node"), counted(state.partitions().count(), "partition"));
         let warnings = warnings.iter().flatten().map(|warning| format!("warning: {warning}\n"));
-        let lines: String = problems.iter().map(|problem| format!("* {problem}\n")).chain(warnings).collect();
+        let advice = advice.iter().map(|step| format!("{step}\n"));
+        let lines: String =
+            problems.iter().map(|problem| format!("* {problem}\n")).chain(advice).chain(warnings).collect();
         output.text(&format!("{word}: {up} of {nodes} up, {partitions}\n{lines}"))?;
     }
     match verdict {
@@ -105,10 +112,6 @@ fn problems(
         let shrinks = rules.get(topic).and_then(|it| it.1).filter(|_| partition.replicas.len() == 2);
         let is_lone = shrinks == Some(true) && partition.in_sync.len() == 1;
         let fault = match rules.get(topic) {
-            _ if partition.leader.is_none() && shrinks.is_some() => (
-                Verdict::Unavailable,
-                "without a leader (start both replicas' nodes; if they run, see `helix-server recover`)",
-            ),
             _ if partition.leader.is_none() => (Verdict::Unavailable, "without a leader"),
             _ if is_held_up(partition, conditions, is_lone) => (Verdict::Unavailable, "held up by a disk"),
             Some((least, _)) if partition.in_sync.len() < partition.replicas.len().min(*least) => {

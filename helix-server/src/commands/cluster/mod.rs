@@ -4,6 +4,7 @@ mod describe;
 mod elect_leaders;
 mod health;
 mod raise_level;
+mod recover;
 mod state;
 
 use clap::{Args, Subcommand};
@@ -29,17 +30,20 @@ enum Action {
     ElectLeaders(elect_leaders::ElectLeadersArgs),
     /// Raise the feature level after an upgrade. This can't be undone
     RaiseLevel(raise_level::RaiseLevelArgs),
+    /// Show how partitions without a leader can continue, and what that loses. Run it on the machine of one node
+    Recover(recover::RecoverArgs),
 }
 
 impl ClusterArgs {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let mut cluster = self.connection.connect().await?;
-        let mut output = Output::new(self.connection.json);
+        let (connect, mut output) =
+            (async || self.connection.connect().await, Output::new(self.connection.json));
         match &self.action {
-            None => describe::run(&mut cluster, &mut output).await,
-            Some(Action::Health) => health::run(&mut cluster, &mut output).await,
-            Some(Action::ElectLeaders(args)) => args.run(&mut cluster, &mut output).await,
-            Some(Action::RaiseLevel(args)) => args.run(&mut cluster, &mut output).await,
+            None => describe::run(&mut connect().await?, &mut output).await,
+            Some(Action::Health) => health::run(&mut connect().await?, &mut output).await,
+            Some(Action::ElectLeaders(args)) => args.run(&mut connect().await?, &mut output).await,
+            Some(Action::RaiseLevel(args)) => args.run(&mut connect().await?, &mut output).await,
+            Some(Action::Recover(args)) => args.run(&mut output).await,
         }
     }
 }

@@ -10,6 +10,7 @@ import { groupLink, messageLink } from "./links.js";
 function anchor(link) {
   if (link.to === "message") return h("a", { href: messageLink(link.topic, link) }, "Show the message");
   if (link.to === "disks") return h("a", { href: "#/disks" }, "See what fills the disk");
+  if (link.to === "recovery") return h("a", { href: "#/recovery" }, "See the plan");
   return location.hash !== groupLink(link.group) && h("a", { href: groupLink(link.group) }, "Open the group");
 }
 

@@ -17,7 +17,8 @@ export interface List<Row> {
 export type Link =
   | { to: "message"; topic: string; partition: number; offset: number }
   | { to: "group"; group: string }
-  | { to: "disks" };
+  | { to: "disks" }
+  | { to: "recovery" };
 export interface Alarm {
   level: string;
   title: string;
@@ -329,6 +330,14 @@ export interface Subject {
   against: Version | null;
 }
 
+export interface RecoveryRow {
+  name: string;
+  copies: string[];
+  choice: string;
+  loss: string;
+  is_lossless: boolean;
+}
+
 /** The answer to each question. */
 export interface Answers {
   welcome: Welcome;
@@ -337,6 +346,7 @@ export interface Answers {
   overview: Overview;
   history: History;
   disks: Disks;
+  recovery: { advice: string[]; groups: List<RecoveryRow> };
   topics: List<TopicRow>;
   topic: Topic;
   consumers: Groups;

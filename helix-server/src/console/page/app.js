@@ -16,6 +16,7 @@ import { messages } from "./messages.js";
 import { overview } from "./overview.js";
 import { Page } from "./page.js";
 import { quotas } from "./quotas.js";
+import { recovery } from "./recovery.js";
 import { groupSettings, nodeSettings } from "./settings.js";
 import { subject, subjects } from "./subjects.js";
 import { topic } from "./topic.js";
@@ -85,6 +86,7 @@ function viewOf([kind, name, part, partition, offset]) {
   if (kind === "nodes" && /^(\d{1,10}|all)$/.test(name)) return [nodeSettings, "Node settings"];
   if (kind === "quotas") return [quotas, "Quotas"];
   if (kind === "disks") return [disks, "Disks"];
+  if (kind === "recovery") return [recovery, "Recovery"];
   if (kind === "events") return [events, "Events"];
   if (kind === "access") return [access, "Access"];
   return [overview, "Cluster"];

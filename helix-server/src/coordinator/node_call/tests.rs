@@ -74,4 +74,7 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(|it| NodeCall::DamageEnd(GROUP, 3, it)), [1, 20, 7, 6]);
     assert_eq!(bytes(|it| NodeCall::FetchProbe(3, it)), [1, 21, 3]);
     assert_eq!(bytes(|it| NodeCall::HasCommitted(member(), 3, it)), [1, 22, 1, b'a', 4, 7, 6]);
+    assert_eq!(bytes(NodeCall::Survey), [1, 23]);
+    assert_eq!(bytes(|it| NodeCall::Force(vec![GROUP], [NodeId(3)].into(), it)), [1, 24, 1, 7, 1, 6]);
+    assert_eq!(bytes(NodeCall::BugReport), [1, 25]);
 }

@@ -1,34 +1,22 @@
 //! Finds the history of a tiered partition before an operator forces it, so that it reuses none of those offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use helix_raft::{GroupId, planted};
-use tokio::time::{Instant, sleep, timeout_at};
+use helix_raft::GroupId;
+use tokio::time::{Instant, timeout_at};
 
 use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT};
 use crate::broker::Broker;
-use crate::config::tiering::{ENABLE, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::levels::Level;
-use crate::tier::description::Description;
-use crate::tier::members::NOT_OWNED;
-use crate::tier::object::SEGMENTS;
+use crate::recovery::history::{DELETE_ON_DISABLE, find, may_have_some};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const PROOF_TIME: Duration = Duration::from_secs(10);
 const AT_ONCE: usize = 32;
-const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
-
-/// Switching tiering off keeps the history.
-fn may_have_some(configs: &BTreeMap<String, String>) -> bool {
-    is_enabled(configs)
-        || (configs.contains_key(ENABLE) && !configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it)))
-}
 
 /// A replica on this node whose log may end before the history.
 struct Candidate {
@@ -64,7 +52,7 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
         stream::iter(candidates).map(search).buffered(AT_ONCE).collect::<Vec<_>>().await
     {
         match outcome {
-            Ok(history) => found.extend(history.filter(|it| it.end() > log_end).map(|it| (group, it))),
+            Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
             Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.
@@ -81,39 +69,4 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
         }
     }
     refused
-}
-
-async fn find(broker: &Broker, group: GroupId) -> Result<Option<Attachment>, String> {
-    let (tier, stores) = (broker.tier(), &broker.health().view().stores);
-    if !tier.has_level()
-        || !(tier.remote.exists() || stores.reports().any(|it| it.has_store))
-        || planted("history-left-behind")
-    {
-        return Ok(None);
-    }
-    // The proof takes seconds after a start.
-    let until = broker.parts.started + PROOF_TIME;
-    while !tier.is_proven() && stores.fault.is_none() && Instant::now() < until {
-        sleep(TIMEOUT / 50).await;
-    }
-    if tier.owns_store() == Some(false) {
-        return Err(NOT_OWNED.to_owned());
-    }
-    let folder = tier.remote.own_folder(group);
-    match tier.remote.call(move |store| async move { Description::find(&store, folder).await }).await? {
-        Some((description, _)) => Ok(Some(description.attachment).filter(|it| it.end() > 0)),
-        // Without most nodes there is no proof. A description counts even then, but its absence doesn't.
-        None if !tier.is_proven() => {
-            Err(stores.fault.clone().unwrap_or_else(|| "this node may have another store".to_owned()))
-        }
-        None if broker.image().attachments().contains_key(&group)
-            || tier.remote.names(folder.path(SEGMENTS)).await?.is_empty() =>
-        {
-            Ok(None)
-        }
-        None => Err(format!(
-            "it was not described, which takes feature level {}; only the old disk can tell",
-            Level::ATTACHMENTS
-        )),
-    }
 }

@@ -9,6 +9,7 @@ mod local;
 mod nodes;
 mod outages;
 mod records;
+mod recovery;
 mod scaling;
 mod slips;
 mod stopped_dirs;

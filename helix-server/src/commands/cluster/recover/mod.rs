@@ -1,0 +1,145 @@
+//! `cluster recover`.
+
+mod text;
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::commands::confirm::Confirmation;
+use crate::commands::failure::Failure;
+use crate::commands::node_address::{LocalNode, NodeArgs, failure};
+use crate::commands::output::{Output, counted, warn};
+use crate::commands::progress::StatusLine;
+use crate::ids::NodeId;
+use crate::ops::admin_client::RequestError;
+use crate::ops::recovery_plan::{ClusterRequest, Plan, Progress};
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// The command gives up if no partition gets a leader for this long.
+const STUCK_AFTER: Duration = Duration::from_secs(90);
+const MAX_REMARKS: usize = 20;
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct RecoverArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// Give up these nodes, and remove them from the cluster. Their machines must be off for good
+    #[arg(long, value_name = "N,...", value_delimiter = ',')]
+    lost: Vec<i32>,
+    /// Carry the plan out. Without a terminal, that needs --yes
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// Why the rounds of a plan have ended.
+enum Outcome {
+    Done,
+    /// More would be lost than the plan has announced.
+    Outdated,
+}
+
+impl RecoverArgs {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let (node, lost) = (self.node.find()?, BTreeSet::from_iter(self.lost.iter().copied().map(NodeId)));
+        let mut executed = Vec::new();
+        loop {
+            let plan: Plan = node.ask(&ClusterRequest::Plan { lost: lost.clone() }).map_err(failure)?;
+            let has_work = plan.groups().next().is_some() || !plan.lost.is_empty();
+            if !self.execute {
+                return show(&plan, output);
+            }
+            if !output.is_json() {
+                output.text(&text::of_plan(&plan))?;
+            }
+            if let Some(refusal) = plan.refusal() {
+                return Err(Failure::new(refusal));
+            }
+            if has_work {
+                self.confirmation.demand(&text::confirmation(&plan)).map_err(|cancelled| {
+                    match executed.is_empty() {
+                        true => cancelled,
+                        false => Failure::new("cancelled; the steps of the earlier plan stay in force"),
+                    }
+                })?;
+            }
+            let outcome = if has_work { execute(&node, &plan).await } else { Ok(Outcome::Done) };
+            executed.push(plan);
+            if output.is_json() && !matches!(outcome, Ok(Outcome::Outdated)) {
+                output.json(&json!({ "is_recovered": outcome.is_ok(), "plans": executed }))?;
+            }
+            match outcome? {
+                Outcome::Done if output.is_json() || !has_work => return Ok(()),
+                Outcome::Done => return Ok(output.text(&text::conclusion(&executed))?),
+                Outcome::Outdated if output.is_json() => {}
+                Outcome::Outdated => {
+                    output.text("\nThe facts have changed, and more would be lost. The new plan:\n\n")?;
+                }
+            }
+        }
+    }
+}
+
+/// Fails while anything is offline, so that scripts can wait for the end.
+fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        let mut shown = json!(plan);
+        shown["steps"] = json!(plan.steps());
+        output.json(&shown)?;
+    } else {
+        output.text(&(text::of_plan(plan) + &text::next_command(plan)))?;
+    }
+    match plan.refusal() {
+        Some(refusal) => Err(Failure::new(refusal)),
+        None if plan.groups().next().is_some() => {
+            Err(Failure::new("partitions are offline; nothing was changed"))
+        }
+        None => Ok(()),
+    }
+}
+
+async fn execute(node: &LocalNode, plan: &Plan) -> Result<Outcome, Failure> {
+    let (mut status, mut fewest, mut remarks) =
+        (StatusLine::new(), (usize::MAX, Instant::now()), BTreeSet::new());
+    let mut told = BTreeSet::new();
+    loop {
+        let progress: Progress = match node.ask(&ClusterRequest::Execute { plan: plan.id }) {
+            // A round can end at any point.
+            Err(RequestError::Io { source, .. })
+                if source.kind() == ErrorKind::TimedOut && fewest.1.elapsed() < STUCK_AFTER =>
+            {
+                continue;
+            }
+            response => response.map_err(failure)?,
+        };
+        status.show(&text::of_progress(&progress));
+        if progress.offline < fewest.0 || progress.offline == 0 {
+            (fewest, remarks) = ((progress.offline, Instant::now()), BTreeSet::new());
+        }
+        for remark in progress.remarks {
+            if told.len() < MAX_REMARKS && told.insert(remark.clone()) {
+                warn(&remark);
+            }
+            remarks.insert(remark);
+        }
+        let is_only_blocked = progress.offline > 0 && progress.blocked == progress.offline;
+        if progress.offline == 0 && progress.lost.is_empty() {
+            return Ok(Outcome::Done);
+        } else if progress.unannounced > 0 {
+            return Ok(Outcome::Outdated);
+        } else if is_only_blocked || fewest.1.elapsed() > STUCK_AFTER {
+            let meaning = format!("{} still without a leader", counted(progress.offline, "Raft group"));
+            let again =
+                "Then run this command again. --lost gives up a node whose machine is gone.".to_owned();
+            return Failure::because(&meaning, remarks.into_iter().take(MAX_REMARKS).chain([again]))
+                .map(|()| Outcome::Done);
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+}

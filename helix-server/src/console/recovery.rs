@@ -1,0 +1,44 @@
+//! The page with the plan for offline partitions. Only the command line carries it out.
+
+use serde::Serialize;
+
+use super::pages::{Page, Wanted};
+use super::viewer::Viewer;
+use crate::ops::recovery_plan::{GroupPlan, Loss, Plan};
+
+#[derive(Debug, Serialize)]
+pub(super) struct Recovery {
+    advice: Vec<String>,
+    groups: Page<Row>,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    name: String,
+    copies: Vec<String>,
+    choice: String,
+    loss: String,
+    is_lossless: bool,
+}
+
+pub(super) async fn visible_plan(viewer: &Viewer) -> Plan {
+    let mut plan = (*viewer.services.recovery.recent(viewer.broker()).await).clone();
+    plan.metadata.take_if(|_| !viewer.sees_cluster());
+    plan.partitions.retain(|it| viewer.sees_topic(&it.topic));
+    plan
+}
+
+pub(super) async fn show(viewer: &Viewer, wanted: &Wanted) -> Recovery {
+    let plan = visible_plan(viewer).await;
+    Recovery { advice: plan.advice(), groups: Page::of(plan.groups().collect(), wanted.page).map(row) }
+}
+
+fn row(plan: &GroupPlan) -> Row {
+    Row {
+        name: plan.name(),
+        copies: plan.copies.iter().map(ToString::to_string).collect(),
+        choice: plan.choice.to_string(),
+        loss: plan.loss.to_string(),
+        is_lossless: plan.loss == Loss::None,
+    }
+}

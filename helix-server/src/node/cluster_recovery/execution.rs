@@ -1,0 +1,149 @@
+//! Carries out a plan in rounds. Each round plans anew, and takes only steps whose loss the operator has accepted.
+//! So it can end after any step, and another plan continues from there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::{GroupId, planted};
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::lost_nodes;
+use crate::broker::Broker;
+use crate::coordinator::node_call::Callee;
+use crate::ids::NodeId;
+use crate::node::force_election;
+use crate::ops::force_election::Forced;
+use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Progress};
+use crate::recovery::plan::{self, Patience};
+
+/// The time that a group gets to elect its leader, by itself or after a step.
+const ELECTION_TIME: Duration = Duration::from_secs(8);
+const FORCE_TIMEOUT: Duration = Duration::from_secs(12);
+const GROUPS_PER_NODE_AND_ROUND: usize = 2000;
+const MAX_REFUSALS: usize = 5;
+
+pub(super) struct Execution {
+    pub(super) plan_id: u64,
+    lost: BTreeSet<NodeId>,
+    accepted: BTreeMap<GroupId, Loss>,
+    /// The choice for each group, and when it may be forced next.
+    due: BTreeMap<GroupId, (Choice, Instant)>,
+}
+
+impl Execution {
+    pub(super) fn of(plan: &Plan) -> Self {
+        let accepted = plan.groups().map(|it| (it.group, it.loss.clone())).collect();
+        Self { plan_id: plan.id, lost: plan.lost.clone(), accepted, due: BTreeMap::new() }
+    }
+
+    pub(super) async fn round(&mut self, broker: &Broker) -> Result<Progress, String> {
+        let plan = plan::make(broker, &self.lost, Patience::Long).await;
+        if let Some(refusal) = plan.refusal().filter(|_| !planted("heard-node-is-lost")) {
+            return Err(refusal);
+        }
+        let mut progress = self.progress(&plan);
+        if plan.is_early || progress.unannounced > 0 {
+            return Ok(progress);
+        }
+        // All other steps are entries of the metadata.
+        let groups = match &plan.metadata {
+            Some(metadata) => std::slice::from_ref(metadata),
+            None => {
+                // The plan may have come from older metadata, so the operator may yet refuse.
+                if plan.partitions.iter().all(|it| self.is_accepted(it)) {
+                    progress.remarks.extend(lost_nodes::replace(broker, &plan.lost).await.err());
+                }
+                &plan.partitions
+            }
+        };
+        progress.remarks.extend(self.force(broker, groups).await);
+        Ok(progress)
+    }
+
+    fn progress(&self, plan: &Plan) -> Progress {
+        // Until the metadata has a leader, the partitions are only as it once was.
+        let current = || plan.groups().take(if plan.metadata.is_some() { 1 } else { usize::MAX });
+        let is_blocked =
+            |it: &&GroupPlan| it.copies.iter().any(|copy| needs_operator(copy.state)) && !it.steps.is_empty();
+        let blocked = current().filter(is_blocked).count();
+        Progress {
+            offline: plan.groups().count(),
+            blocked: if plan.metadata.is_some() && blocked > 0 { plan.groups().count() } else { blocked },
+            unannounced: current().filter(|it| it.steps.is_empty() && !self.is_accepted(it)).count(),
+            reassigning: plan.reassigned,
+            lost: plan.lost.clone(),
+            remarks: plan.steps(),
+        }
+    }
+
+    /// An election needs no consent, because it happens without an operator.
+    fn is_accepted(&self, group: &GroupPlan) -> bool {
+        matches!(group.choice, Choice::Election(_))
+            || self.accepted.get(&group.group).unwrap_or(&Loss::None).covers(&group.loss)
+    }
+
+    /// Returns the first refusals.
+    async fn force(&mut self, broker: &Broker, groups: &[GroupPlan]) -> Vec<String> {
+        let by_node = self.due_by_node(groups);
+        let force = async |(node, groups): (NodeId, Vec<GroupId>)| {
+            warn!(%node, groups = groups.len(), lost = ?self.lost, "an operator recovers the cluster");
+            let outcome = match node == broker.node() {
+                true => timeout(FORCE_TIMEOUT, force_election::for_plan(broker, groups, self.lost.clone()))
+                    .await
+                    .ok(),
+                false => Callee::new(broker, node).force(groups, self.lost.clone(), FORCE_TIMEOUT).await,
+            };
+            (node, outcome.unwrap_or_else(|| Err("it has not responded".to_owned())))
+        };
+        let outcomes = join_all(Vec::from_iter(by_node.into_iter().map(force))).await;
+        let (mut refusals, names) = (Vec::new(), BTreeMap::from_iter(groups.iter().map(|it| (it.group, it))));
+        for (node, outcome) in outcomes {
+            refusals.extend(outcome.as_ref().err().map(|reason| format!("node {node}: {reason}")));
+            for (group, forced) in outcome.unwrap_or_default() {
+                if let (Forced::Refused(reason), Some(plan)) = (forced, names.get(&group)) {
+                    refusals.push(format!("{} on node {node}: {reason}", plan.name()));
+                }
+            }
+        }
+        refusals.truncate(MAX_REFUSALS);
+        refusals
+    }
+
+    fn due_by_node(&mut self, groups: &[GroupPlan]) -> BTreeMap<NodeId, Vec<GroupId>> {
+        let (mut by_node, now) = (BTreeMap::<NodeId, Vec<GroupId>>::new(), Instant::now());
+        for group in groups {
+            let is_ready = group.steps.is_empty() && self.is_accepted(group);
+            let Some(node) = group.choice.node().filter(|_| is_ready) else { continue };
+            let is_election = matches!(group.choice, Choice::Election(_));
+            let first = (group.choice, if is_election { now + ELECTION_TIME } else { now });
+            let due = self
+                .due
+                .entry(group.group)
+                .and_modify(|it| *it = if it.0 == group.choice { *it } else { first });
+            let (_, at) = due.or_insert(first);
+            if *at <= now && by_node.get(&node).is_none_or(|it| it.len() < GROUPS_PER_NODE_AND_ROUND) {
+                *at = now + ELECTION_TIME;
+                for node in [node].into_iter().chain(recovering_partner(group, node)) {
+                    by_node.entry(node).or_default().push(group.group);
+                }
+            }
+        }
+        by_node
+    }
+}
+
+const fn needs_operator(state: CopyState) -> bool {
+    matches!(state, CopyState::Down | CopyState::Offline)
+}
+
+/// The other one of two replicas. After corruption it votes only if it is forced too. It can't win with less.
+fn recovering_partner(group: &GroupPlan, chosen: NodeId) -> Option<NodeId> {
+    let replicas = Vec::from_iter(group.copies.iter().filter(|it| it.node.is_some()));
+    let partner = replicas.iter().find(|it| it.node != Some(chosen)).filter(|_| replicas.len() == 2)?;
+    let has_entries = partner.term.is_some_and(|term| term > 0);
+    partner.node.filter(|_| {
+        partner.state == CopyState::Recovering && has_entries && matches!(group.choice, Choice::Replica(_))
+    })
+}

@@ -1,0 +1,65 @@
+//! Gives the replicas of lost nodes to the others, and drains the lost nodes. The cluster then refuses their disks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::broker::Broker;
+use crate::broker::planning::SUBMIT_TIMEOUT;
+use crate::controller::commands::MetadataCommand;
+use crate::controller::image::ClusterImage;
+use crate::controller::moves::{Reason, Reassignment};
+use crate::controller::node_states::NodeState;
+use crate::ids::NodeId;
+
+/// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so the
+/// last ones follow once the reassignments have ended.
+pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<(), String> {
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let image = broker.image();
+    let is_usable = |node: &NodeId| !lost.contains(node) && broker.is_running(*node);
+    let usable = Vec::from_iter(image.staying_nodes().filter(is_usable));
+    let moves = reassignments(&image, lost, &usable);
+    broker
+        .carry_out(moves, Reason::Nodes)
+        .await
+        .map_err(|error| format!("can't reassign partitions: {error}"))?;
+    for &node in lost.iter().filter(|node| !image.is_draining(**node)) {
+        if broker.image().can_drain(node) {
+            let drain = MetadataCommand::SetNode { node, state: NodeState::Draining };
+            let outcome = broker.controller().submit(drain, SUBMIT_TIMEOUT).await;
+            outcome.map_err(|error| format!("can't drain node {node}: {error}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Each lost replica goes to another rack if possible, and there to the node with the fewest. Without a spare
+/// node, the partition has one replica less.
+fn reassignments(image: &ClusterImage, lost: &BTreeSet<NodeId>, usable: &[NodeId]) -> Vec<Reassignment> {
+    let mut loads = BTreeMap::from_iter(usable.iter().map(|node| (*node, image.load_of(*node).replicas)));
+    let mut moves = Vec::new();
+    for topic in image.topics() {
+        for (partition, it) in (0..).zip(&topic.partitions) {
+            let before = it.target_nodes();
+            let mut nodes = Vec::from_iter(before.iter().copied().filter(|node| !lost.contains(node)));
+            for _ in nodes.len()..before.len() {
+                let spare = loads.iter_mut().filter(|(node, _)| !nodes.contains(node));
+                let rank =
+                    |node: NodeId, load| (image.is_cordoned(node), image.in_rack_of(node, &nodes), load);
+                let Some((node, load)) = spare.min_by_key(|(node, load)| rank(**node, **load)) else { break };
+                *load += 1;
+                nodes.push(*node);
+            }
+            if nodes != before && !nodes.is_empty() {
+                moves.push(Reassignment {
+                    topic_id: topic.topic_id,
+                    partition,
+                    replicas: Some(nodes),
+                    expected: Some(before),
+                });
+            }
+        }
+    }
+    moves
+}

@@ -1,0 +1,103 @@
+//! Responds to `helix-server cluster recover` and `helix-server report`, for the whole cluster.
+
+mod execution;
+mod lost_nodes;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock, Weak};
+
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use tokio::sync::Mutex;
+
+use self::execution::Execution;
+use super::force_election;
+use crate::api::Services;
+use crate::broker::Broker;
+use crate::controller::levels;
+use crate::ids::NodeId;
+use crate::monitor::bug_report;
+use crate::ops::http::ClusterHandler;
+use crate::ops::recovery_plan::{ClusterRequest, Plan, Progress};
+use crate::recovery::plan::{self, Patience};
+
+/// Several operators may look at plans before one of them confirms.
+const REMEMBERED_PLANS: usize = 4;
+
+#[derive(Clone, Default)]
+pub(super) struct ClusterRecovery {
+    services: Arc<OnceLock<Weak<Services>>>,
+    /// The plans that were shown, the newest last. The lock lets one round run at a time.
+    shown: Arc<Mutex<Vec<Execution>>>,
+}
+
+impl ClusterRecovery {
+    /// The node has found its cluster.
+    pub(super) fn join(&self, services: &Arc<Services>) {
+        let broker = Arc::downgrade(&services.broker);
+        let force = move |groups, lost| -> BoxFuture<'static, _> {
+            let broker = broker.upgrade();
+            Box::pin(async move {
+                force_election::for_plan(&*broker.ok_or("the node is stopping")?, groups, lost).await
+            })
+        };
+        // A node joins only once.
+        let _set =
+            (self.services.set(Arc::downgrade(services)), services.recovery.force.set(Box::new(force)));
+    }
+
+    pub(super) fn handler(&self) -> Arc<ClusterHandler> {
+        let recovery = self.clone();
+        Arc::new(move |request| Box::pin(recovery.clone().respond(request)))
+    }
+
+    async fn respond(self, request: Vec<u8>) -> Result<String, String> {
+        let request = serde_json::from_slice(&request).map_err(|error| error.to_string())?;
+        let services = self.services.get().and_then(Weak::upgrade);
+        let services = services.ok_or("the node has not found its cluster yet: see /health/ready")?;
+        match request {
+            ClusterRequest::Plan { lost } => json(&self.plan(&services.broker, &lost).await?),
+            ClusterRequest::Execute { plan } => json(&self.execute(&services.broker, plan).await?),
+            ClusterRequest::Report => json(&bug_report::of_cluster(&services).await),
+        }
+    }
+
+    async fn plan(&self, broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
+        check_known(broker, lost)?;
+        let plan =
+            Plan { id: broker.env().random_u64() >> 11, ..plan::make(broker, lost, Patience::Long).await };
+        let mut shown = self.shown.lock().await;
+        let forgotten = (shown.len() + 1).saturating_sub(REMEMBERED_PLANS);
+        shown.drain(..forgotten);
+        shown.push(Execution::of(&plan));
+        Ok(plan)
+    }
+
+    async fn execute(&self, broker: &Broker, id: u64) -> Result<Progress, String> {
+        let mut shown = self.shown.lock().await;
+        let place = shown.iter().position(|it| it.plan_id == id);
+        let place = place.ok_or("the node has restarted, or has made newer plans: run the command again")?;
+        // The plan in use is the last to be forgotten.
+        shown[place..].rotate_left(1);
+        let last = shown.len() - 1;
+        shown[last].round(broker).await
+    }
+}
+
+/// A node that has been removed may be named again, so that the command can be repeated.
+fn check_known(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<(), String> {
+    let image = broker.image();
+    let mut known = levels::nodes(&broker.parts.founded, &image);
+    known.extend(image.removed_disks().values());
+    if lost.contains(&broker.node()) {
+        return Err(format!("node {} is not lost: it is the node that you are asking", broker.node()));
+    }
+    match lost.iter().find(|node| !known.contains(node)) {
+        Some(node) => Err(format!("this node knows no node {node}: check --lost")),
+        None => Ok(()),
+    }
+}
+
+fn json(response: &impl Serialize) -> Result<String, String> {
+    serde_json::to_string(response).map_err(|error| error.to_string())
+}

@@ -1,0 +1,327 @@
+//! The plan for a cluster with offline partitions, and the messages of `helix-server cluster recover`. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Display};
+use std::ops::Range;
+
+use helix_raft::GroupId;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::NodeId;
+
+/// The path of [`ClusterRequest`].
+pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
+/// The field of ListPartitionReassignments for [`Plan::advice`].
+pub(crate) const ADVICE_TAG: i32 = 0x4862;
+
+/// What an administrator asks of one node, for the whole cluster.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum ClusterRequest {
+    /// Responds with a [`Plan`] that gives up these nodes.
+    Plan { lost: BTreeSet<NodeId> },
+    /// Takes the next steps of the plan with this id, and responds with the [`Progress`].
+    Execute { plan: u64 },
+    /// Responds with the files of a bug report, by name.
+    Report,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) id: u64,
+    /// The nodes that the operator gives up, and that still belong to the cluster.
+    pub(crate) lost: BTreeSet<NodeId>,
+    /// Lost nodes that are running, each with a node that hears it.
+    pub(crate) heard: BTreeMap<NodeId, NodeId>,
+    /// A lost node was heard within the last seconds.
+    pub(crate) is_early: bool,
+    /// `None` if the metadata has a leader.
+    pub(crate) metadata: Option<GroupPlan>,
+    /// The partitions without a leader, by topic and number.
+    pub(crate) partitions: Vec<GroupPlan>,
+    /// The partitions that have a replica on a lost node.
+    pub(crate) reassigned: usize,
+    /// Those of them for which too few nodes remain.
+    pub(crate) with_fewer_replicas: usize,
+}
+
+/// The plan for one partition, or for the metadata. The offsets of the metadata are the indexes of its entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GroupPlan {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) group: GroupId,
+    pub(crate) copies: Vec<Copy>,
+    /// What loses nothing, and must be done or ruled out first.
+    pub(crate) steps: Vec<Step>,
+    /// What happens if the missing copies stay missing.
+    pub(crate) choice: Choice,
+    pub(crate) loss: Loss,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Copy {
+    /// `None` for the history in object storage.
+    pub(crate) node: Option<NodeId>,
+    pub(crate) state: CopyState,
+    /// The term of the last entry, and the offsets. Both are `None` while they are unknown.
+    pub(crate) term: Option<u64>,
+    pub(crate) offsets: Option<Range<i64>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CopyState {
+    Sound,
+    /// The log may lack acknowledged records.
+    Recovering,
+    Corrupt,
+    /// The replica's log directory is offline.
+    Offline,
+    /// The replica is about to open.
+    Opening,
+    /// The node runs with another disk.
+    Replaced,
+    /// The node or the store runs, but has not responded.
+    Silent,
+    Down,
+    /// The operator has given up the node.
+    Lost,
+}
+
+/// Something for the operator to do that loses nothing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Step {
+    StartNode(NodeId),
+    RepairDirectory(NodeId),
+    CheckNode(NodeId),
+    AwaitReplica(NodeId),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Choice {
+    /// The running replicas can elect this one without an operator.
+    Election(NodeId),
+    /// This replica continues without the missing ones.
+    Replica(NodeId),
+    /// This replica gives up its corrupt entries.
+    DropCorrupt(NodeId),
+    /// A replica continues after the history in object storage. `None` until a running node has one.
+    History(Option<NodeId>),
+    /// A replica starts empty. `None` until a running node has one.
+    Empty(Option<NodeId>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Loss {
+    None,
+    /// Exactly these.
+    Offsets(Vec<Range<i64>>),
+    /// Whatever was acknowledged from this offset on.
+    Unknown {
+        from: i64,
+        because: String,
+    },
+}
+
+/// The state after a round of steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The partitions without a leader, and the metadata if it has none.
+    pub(crate) offline: usize,
+    /// Those of them that need a [`Step`].
+    pub(crate) blocked: usize,
+    /// Those of them that would now lose more than the plan has announced.
+    pub(crate) unannounced: usize,
+    /// The partitions that still have a replica on a lost node.
+    pub(crate) reassigning: usize,
+    /// The lost nodes that still belong to the cluster.
+    pub(crate) lost: BTreeSet<NodeId>,
+    /// The advice for the blocked partitions, and the first reasons why steps were refused.
+    pub(crate) remarks: Vec<String>,
+}
+
+impl Plan {
+    /// The metadata comes first.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &GroupPlan> {
+        self.metadata.iter().chain(&self.partitions)
+    }
+
+    /// The steps that lose nothing, each with the number of groups that wait for it.
+    pub(crate) fn steps(&self) -> Vec<String> {
+        let mut counts = BTreeMap::<&Step, (bool, usize)>::new();
+        for step in self.metadata.iter().flat_map(|it| &it.steps) {
+            counts.entry(step).or_default().0 = true;
+        }
+        for step in self.partitions.iter().flat_map(|it| &it.steps) {
+            counts.entry(step).or_default().1 += 1;
+        }
+        let sentence = |(step, waiting): (&Step, (bool, usize))| match waiting {
+            (true, 0) => format!("{step} The metadata waits for it."),
+            (false, 1) => format!("{step} 1 partition waits for it."),
+            (false, count) => format!("{step} {count} partitions wait for it."),
+            (true, 1) => format!("{step} The metadata and 1 partition wait for it."),
+            (true, count) => format!("{step} The metadata and {count} partitions wait for it."),
+        };
+        counts.into_iter().map(sentence).collect()
+    }
+
+    /// What to do next. It names no topic, and is empty if nothing is offline.
+    pub(crate) fn advice(&self) -> Vec<String> {
+        let mut advice = self.steps();
+        let needs_operator = |it: &GroupPlan| !matches!(it.choice, Choice::Election(_));
+        match (self.groups().any(needs_operator), advice.is_empty()) {
+            (true, true) => advice.push(format!("{COMMAND} shows how to continue, and what that loses.")),
+            (true, false) => {
+                advice.push(format!("If that is impossible, {COMMAND} shows what it loses to continue."));
+            }
+            (false, true) => {
+                advice.extend(self.groups().next().map(|_| "An election is under way.".to_owned()));
+            }
+            (false, false) => {}
+        }
+        advice
+    }
+
+    /// Why the plan must not be carried out.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let (lost, by) = self.heard.first_key_value()?;
+        Some(format!(
+            "node {lost} is not lost: node {by} hears it. Repair the network, or switch node {lost} off for good"
+        ))
+    }
+}
+
+const COMMAND: &str = "`helix-server cluster recover`";
+
+impl GroupPlan {
+    pub(crate) fn name(&self) -> String {
+        if self.topic.is_empty() {
+            "the metadata".to_owned()
+        } else {
+            format!("{}-{}", self.topic, self.partition)
+        }
+    }
+
+    pub(crate) fn describe_copies(&self) -> String {
+        Vec::from_iter(self.copies.iter().map(ToString::to_string)).join("; ")
+    }
+}
+
+impl Choice {
+    /// The node that takes the step.
+    pub(crate) const fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Election(node) | Self::Replica(node) | Self::DropCorrupt(node) => Some(node),
+            Self::History(node) | Self::Empty(node) => node,
+        }
+    }
+}
+
+impl Loss {
+    /// Whether an operator who has accepted this loss has accepted that one too.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (_, Self::None) => true,
+            (Self::Unknown { from, .. }, Self::Unknown { from: other, .. }) => from <= other,
+            (Self::Unknown { from, .. }, Self::Offsets(ranges)) => ranges.iter().all(|it| *from <= it.start),
+            (Self::Offsets(accepted), Self::Offsets(ranges)) => ranges.iter().all(|it| accepted.contains(it)),
+            (Self::None, _) | (Self::Offsets(_), Self::Unknown { .. }) => false,
+        }
+    }
+}
+
+impl Display for Copy {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.node {
+            Some(node) => write!(out, "node {node}: {}", self.state)?,
+            None if self.state == CopyState::Sound => out.write_str("store")?,
+            None => write!(out, "store: {}", self.state)?,
+        }
+        match (&self.offsets, self.term) {
+            (Some(offsets), _) if offsets.end == 0 => out.write_str(", empty"),
+            (Some(offsets), Some(term)) => write!(out, ", {}..{} in term {term}", offsets.start, offsets.end),
+            (Some(offsets), None) => write!(out, ", {}..{}", offsets.start, offsets.end),
+            (None, _) => Ok(()),
+        }
+    }
+}
+
+impl Display for CopyState {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::Sound => "sound",
+            Self::Recovering => "recovering",
+            Self::Corrupt => "corrupt",
+            Self::Offline => "directory offline",
+            Self::Opening => "not open",
+            Self::Replaced => "disk replaced",
+            Self::Silent => "no response",
+            Self::Down => "down",
+            Self::Lost => "lost",
+        })
+    }
+}
+
+impl Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StartNode(node) => write!(out, "Start node {node}, or repair its network."),
+            Self::RepairDirectory(node) => {
+                write!(
+                    out,
+                    "Mount or repair the offline log directory of node {node}, which `cluster health` names. If it is \
+                     lost for good, add it to helix.log.dirs.lost."
+                )
+            }
+            Self::CheckNode(node) => {
+                write!(out, "Check the log of node {node}: it is stuck, or needs an upgrade.")
+            }
+            Self::AwaitReplica(node) => write!(out, "Let node {node} open its replicas, or see its log."),
+        }
+    }
+}
+
+impl Display for Choice {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Election(node) => write!(out, "node {node} gets elected"),
+            Self::Replica(node) => write!(out, "node {node} continues"),
+            Self::DropCorrupt(node) => write!(out, "node {node} drops what is corrupt"),
+            Self::History(_) => out.write_str("continues after the store"),
+            Self::Empty(_) => out.write_str("starts empty"),
+        }
+    }
+}
+
+impl Display for Loss {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => out.write_str("none"),
+            Self::Offsets(ranges) => {
+                let ranges = Vec::from_iter(ranges.iter().map(|it| format!("{}..{}", it.start, it.end)));
+                write!(out, "offsets {}", ranges.join(", "))
+            }
+            Self::Unknown { from: 0, because } => write!(out, "everything, because {because}"),
+            Self::Unknown { from, because } => write!(out, "unknown from {from} on, because {because}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_confirmation_covers_only_the_same_loss_or_a_smaller_one() {
+        let from = |from| Loss::Unknown { from, because: String::new() };
+        let offsets = |start| Loss::Offsets(Vec::from_iter(std::iter::once(start..start + 2)));
+        let losses = [Loss::None, offsets(5), offsets(9), from(7), from(0)];
+        let covered =
+            losses.each_ref().map(|accepted| losses.each_ref().map(|it| u8::from(accepted.covers(it))));
+        assert_eq!(covered, [[1, 0, 0, 0, 0], [1, 1, 0, 0, 0], [1, 0, 1, 0, 0], [1, 0, 1, 1, 0], [1; 5]]);
+    }
+}

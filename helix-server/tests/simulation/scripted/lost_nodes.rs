@@ -1,0 +1,148 @@
+//! An operator recovers a cluster by its plan alone. Sleeps pass in simulated time.
+
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::moves::{move_to, settle};
+use super::{SETTLED, block_on, calm_plan, readable, start, write_values};
+use crate::plan::Plan;
+use crate::world::World;
+
+const VALUES: [&str; 2] = ["an early value", "a late value"];
+
+async fn cluster<const N: usize>(replicas: [i32; N]) -> World {
+    let world = start(Plan { synced: true, ..calm_plan(5, 0) }).await;
+    move_to(&world, replicas).await;
+    write_values(&world, &VALUES[..1]).await;
+    world
+}
+
+async fn plan(world: &World, lost: &[i32]) -> Value {
+    world.machines[0].ask_cluster(json!({ "plan": { "lost": lost } })).await.expect("a plan")
+}
+
+async fn round(world: &World, plan: &Value) -> Result<Value, String> {
+    sleep(SETTLED).await;
+    world.machines[0].ask_cluster(json!({ "execute": { "plan": plan["id"] } })).await
+}
+
+/// Follows plans to the end, and returns the last one.
+async fn recover(world: &World, lost: &[i32]) -> Value {
+    let mut shown = plan(world, lost).await;
+    for _ in 0..200 {
+        let progress = round(world, &shown).await.expect("a round");
+        if progress["offline"] == 0 && progress["lost"] == json!([]) {
+            return shown;
+        } else if progress["unannounced"] != 0 {
+            shown = plan(world, lost).await;
+        }
+    }
+    panic!("no way out: {}", plan(world, lost).await);
+}
+
+fn kill(world: &mut World, nodes: &[usize]) {
+    nodes.iter().for_each(|node| world.machines[node - 1].kill_process());
+}
+
+#[test]
+fn the_longest_log_continues_after_most_nodes_are_lost() {
+    block_on(async {
+        let mut world = cluster([1, 2, 3, 4, 5]).await;
+        kill(&mut world, &[1]);
+        write_values(&world, &VALUES[1..]).await;
+        kill(&mut world, &[3, 4, 5]);
+        // A leader would fill node 1 until it resigns.
+        settle().await;
+        world.machines[0].start();
+        settle().await;
+        let shown = recover(&world, &[3, 4, 5]).await;
+        assert_eq!(shown["partitions"][0]["choice"], json!({ "replica": 2 }));
+        assert_eq!(readable(&world, VALUES).await, [true; 2]);
+        assert_eq!(world.image().unwrap().brokers().count(), 2);
+    });
+}
+
+#[test]
+fn a_partition_without_a_copy_starts_empty_as_announced() {
+    block_on(async {
+        let mut world = cluster([3, 4, 5]).await;
+        kill(&mut world, &[3, 4, 5]);
+        settle().await;
+        let shown = recover(&world, &[3, 4, 5]).await;
+        assert_eq!(shown["partitions"][0]["loss"]["unknown"]["from"], 0);
+        write_values(&world, &VALUES[1..]).await;
+        assert_eq!(readable(&world, VALUES).await, [false, true]);
+    });
+}
+
+#[test]
+fn a_recovery_continues_after_its_node_has_restarted_at_any_step() {
+    for rounds in 1..6 {
+        block_on(async {
+            let mut world = cluster([2, 3, 4]).await;
+            kill(&mut world, &[3, 4, 5]);
+            settle().await;
+            let first = plan(&world, &[3, 4, 5]).await;
+            for _ in 0..rounds {
+                round(&world, &first).await.unwrap();
+            }
+            kill(&mut world, &[1]);
+            world.machines[0].start();
+            settle().await;
+            recover(&world, &[3, 4, 5]).await;
+            assert_eq!(readable(&world, [VALUES[0]]).await, [true], "{rounds}");
+        });
+    }
+}
+
+#[test]
+fn only_nodes_that_are_named_and_unheard_are_given_up() {
+    block_on(async {
+        let mut world = cluster([1, 3, 4]).await;
+        kill(&mut world, &[3, 4]);
+        settle().await;
+        let heard = plan(&world, &[3, 4, 5]).await;
+        assert!(round(&world, &heard).await.unwrap_err().contains("node 5 is not lost"));
+        let unnamed = plan(&world, &[]).await;
+        for _ in 0..20 {
+            assert_eq!(round(&world, &unnamed).await.unwrap()["blocked"], 1);
+        }
+        world.machines[2].start();
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
+fn lost_nodes_that_return_disturb_nothing() {
+    block_on(async {
+        let mut world = cluster([2, 3, 4]).await;
+        kill(&mut world, &[3, 4, 5]);
+        settle().await;
+        recover(&world, &[3, 4, 5]).await;
+        write_values(&world, &VALUES[1..]).await;
+        world.machines[2..].iter_mut().for_each(|machine| machine.start());
+        settle().await;
+        assert_eq!(plan(&world, &[]).await["partitions"], json!([]));
+        kill(&mut world, &[3, 4, 5]);
+        assert_eq!(readable(&world, VALUES).await, [true; 2]);
+    });
+}
+
+#[test]
+fn nothing_is_reassigned_before_the_operator_has_seen_the_loss() {
+    block_on(async {
+        let mut world = cluster([4, 5]).await;
+        let early = plan(&world, &[4, 5]).await;
+        assert_eq!(early["partitions"], json!([]));
+        kill(&mut world, &[4, 5]);
+        settle().await;
+        for _ in 0..15 {
+            round(&world, &early).await.unwrap();
+        }
+        assert_eq!(round(&world, &early).await.unwrap()["unannounced"], 1);
+        assert!(world.image().unwrap().moves().is_empty());
+        world.machines[3..].iter_mut().for_each(|machine| machine.start());
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}
