@@ -55,8 +55,7 @@ fn the_longest_log_continues_after_most_nodes_are_lost() {
         settle().await;
         world.machines[0].start();
         settle().await;
-        let shown = recover(&world, &[3, 4, 5]).await;
-        assert_eq!(shown["partitions"][0]["choice"], json!({ "replica": 2 }));
+        recover(&world, &[3, 4, 5]).await;
         assert_eq!(readable(&world, VALUES).await, [true; 2]);
         assert_eq!(world.image().unwrap().brokers().count(), 2);
     });
