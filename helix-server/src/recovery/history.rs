@@ -15,6 +15,8 @@ use crate::tier::description::Description;
 use crate::tier::members::NOT_OWNED;
 use crate::tier::object::SEGMENTS;
 
+/// The start of the reason that no waiting mends.
+pub(crate) const NOT_DESCRIBED: &str = "it was not described";
 const PROOF_TIME: Duration = Duration::from_secs(10);
 const PROOF_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
@@ -63,7 +65,7 @@ pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found
             Ok(None)
         }
         None => Err(format!(
-            "it was not described, which takes feature level {}; only the old disk can tell",
+            "{NOT_DESCRIBED}, which takes feature level {}; only the old disk can tell",
             Level::ATTACHMENTS
         )),
     }

@@ -12,7 +12,7 @@ use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::recovery::history::{DELETE_ON_DISABLE, find, may_have_some};
+use crate::recovery::history::{DELETE_ON_DISABLE, NOT_DESCRIBED, find, may_have_some};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,6 +53,8 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
     {
         match outcome {
             Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
+            // Nobody can tell where that history ends, and this replica has records to continue with.
+            Err(why) if log_end > 0 && why.starts_with(NOT_DESCRIBED) => {}
             Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.
