@@ -445,7 +445,8 @@ async fn a_transaction_whose_marker_is_destroyed_commits_only_if_its_coordinator
         })
         .await;
         assert_has(forced.ok(), "may have lost its marker");
-        run(program(&recover[..4]).arg("--all"), "").ok();
+        until("all leaders", async || run(program(&recover[..4]).arg("--all"), "").succeeded.then_some(()))
+            .await;
         let list = cluster.run("transactions list --state hanging");
         assert_eq!(list.errors.contains(COMMIT), is_commit, "{list:?}");
         if is_commit {
