@@ -264,7 +264,8 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.assume_first_membership(cx, first));
     }
 
-    /// The same for a replica that may still be recovering, if the group has three or more voters and they are
+    /// The same for a replica that may still be recovering, if the group has three or more voters and they
+    /// are
     /// still its founders. If it has the longest log, no other replica could be elected.
     pub fn assume_unchanged_membership(
         &mut self,

@@ -1,6 +1,7 @@
 //! Tells whose newest entries may have been in damage of unknown scope.
 //!
-//! The LSNs around such damage show how many frames it has destroyed. If the holes in the logs account for all
+//! The LSNs around such damage show how many frames it has destroyed. If the holes in the logs account for
+//! all
 //! of them, no log has lost its end.
 
 use std::collections::{BTreeMap, BTreeSet};

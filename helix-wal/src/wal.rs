@@ -532,7 +532,8 @@ impl Wal {
     }
 
     /// Narrows [`Recovered::possibly_truncated`] to the groups whose newest entries the damage can have held.
-    /// `None` if it is known to have taken the end of no log, nor a whole one. Call it before the first append.
+    /// `None` if it is known to have taken the end of no log, nor a whole one. Call it before the first
+    /// append.
     /// Blocks on the disk if there is damage of unknown scope.
     pub fn lost_ends(&self, recovered: &Recovered) -> std::io::Result<Option<BTreeSet<GroupId>>> {
         lost_ends::find(self.shared(), recovered)

@@ -1,7 +1,8 @@
 //! WriteTxnMarkers (key 27): lets an operator end a hanging transaction in one partition (KIP-664).
 //!
 //! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one
-//! has a coordinator that may still commit it elsewhere, so it is refused. So is a commit that no coordinator has
+//! has a coordinator that may still commit it elsewhere, so it is refused. So is a commit that no coordinator
+//! has
 //! decided.
 
 use std::time::Duration;

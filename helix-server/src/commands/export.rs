@@ -93,7 +93,7 @@ fn list(logs: &[StoredLog]) -> Table {
     table
 }
 
-/// Returns what is missing or in doubt.
+/// Returns a line for each corrupt entry and each transaction without an outcome.
 fn print_records(logs: &[StoredLog], output: &mut Output) -> Result<Vec<String>, Failure> {
     let mut problems = Vec::new();
     for log in logs {
@@ -104,7 +104,7 @@ fn print_records(logs: &[StoredLog], output: &mut Output) -> Result<Vec<String>,
     Ok(problems)
 }
 
-/// Returns what is missing or in doubt.
+/// Returns a line for each corrupt entry and each transaction without an outcome.
 fn write_files(logs: &[StoredLog], folder: &Path, output: &mut Output) -> Result<Vec<String>, Failure> {
     fs::create_dir_all(folder).map_err(|error| format!("can't create {}: {error}", folder.display()))?;
     let logs = Vec::from_iter(logs.iter().filter(|log| !log.offsets.is_empty()));

@@ -57,7 +57,8 @@ fn write_archive(path: &Path, files: &BTreeMap<String, String>, now_s: u64) -> i
     out.finish()?.sync_all()
 }
 
-/// The header of a regular file, in the POSIX format. Other nodes choose the names, which must stay in the folder.
+/// The header of a regular file, in the POSIX format. Other nodes choose the names, which must stay in the
+/// folder.
 fn tar_header(name: &str, bytes: usize, now_s: u64) -> io::Result<[u8; BLOCK_BYTES]> {
     let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "-./".contains(it));
     if !is_plain || name.contains("..") || name.len() > 80 {

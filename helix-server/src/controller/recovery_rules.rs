@@ -128,7 +128,7 @@ impl Facts {
         all.min_by_key(|it| std::cmp::Reverse(rank(it)))
     }
 
-    /// A majority of sound voters has every committed entry. All voters together have what is left.
+    /// A majority of sound voters has every committed entry. Without one, an election needs all voters.
     fn election(&self) -> Option<(NodeId, Loss)> {
         let (best, standing) = self.best().filter(|(_, it)| it.may_campaign)?;
         let voter = |disk| self.in_service().find(|(it, _)| it.disk == disk).map(|(_, standing)| standing);

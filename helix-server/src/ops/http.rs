@@ -112,7 +112,8 @@ pub type StopCheck = dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync;
 /// the refusal, if it is one.
 pub type MetricsAccess = dyn Fn(HeaderMap, SocketAddr) -> BoxFuture<'static, Option<Response>> + Send + Sync;
 
-/// Handles the requests for the whole cluster, which are JSON. Returns the response as JSON, or a text for the
+/// Handles the requests for the whole cluster, which are JSON. Returns the response as JSON, or a text for
+/// the
 /// operator.
 pub type ClusterHandler = dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<String, String>> + Send + Sync;
 

@@ -45,7 +45,8 @@ pub(crate) struct Plan {
     pub(crate) with_fewer_replicas: usize,
 }
 
-/// The plan for one partition, or for the metadata. The offsets of the metadata are the indexes of its entries.
+/// The plan for one partition, or for the metadata. The offsets of the metadata are the indexes of its
+/// entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupPlan {
     pub(crate) topic: String,

@@ -1,7 +1,8 @@
 //! The plan for a cluster with offline partitions. It needs no leader of the metadata.
 //!
 //! Each node describes its replicas (`survey.rs`). The node that was asked collects these and the history in
-//! the store (`plan.rs`), and `controller/recovery_rules.rs` decides. `node/cluster_recovery/` carries the plan out.
+//! the store (`plan.rs`), and `controller/recovery_rules.rs` decides. `node/cluster_recovery/` carries the
+//! plan out.
 
 pub(crate) mod history;
 pub(crate) mod plan;
@@ -37,7 +38,7 @@ pub(crate) struct RecoveryPlans {
 }
 
 impl RecoveryPlans {
-    /// Without TLS, whoever reaches the port for peers could pass for an administrator of a secured cluster.
+    /// A secured cluster refuses this without TLS between its nodes, because the caller is then unknown.
     pub(crate) async fn force_for_peer(
         &self,
         broker: &Broker,

@@ -1,4 +1,5 @@
-//! A directory that is only read. Changes stay in memory, so a log can be recovered without touching its disk.
+//! A directory that is only read. Changes stay in memory, so a log can be recovered without touching its
+//! disk.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,7 +15,8 @@ use super::traits::{Disk, DiskFile, DiskLock};
 
 const PAGE_BYTES: usize = 4096;
 
-/// A directory whose files never change. Pages that the disk fails to read are zeros, so they count as damage.
+/// A directory whose files never change. Pages that the disk fails to read are zeros, so they count as
+/// damage.
 #[non_exhaustive]
 pub struct ReadOnlyDisk {
     root: PathBuf,

@@ -1,4 +1,5 @@
-//! Removes the bytes of dead entries from all files, however little space that frees: those of certain groups,
+//! Removes the bytes of dead entries from all files, however little space that frees: those of certain
+//! groups,
 //! or only where they are most of a segment.
 //!
 //! They may be in sealed segments, in the active one, and in reused files, which keep their old content until

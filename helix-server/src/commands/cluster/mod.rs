@@ -30,7 +30,8 @@ enum Action {
     ElectLeaders(elect_leaders::ElectLeadersArgs),
     /// Raise the feature level after an upgrade. This can't be undone
     RaiseLevel(raise_level::RaiseLevelArgs),
-    /// Show how partitions without a leader can continue, and what that loses. Run it on the machine of one node
+    /// Show how partitions without a leader can continue, and what that loses. Run it on the machine of one
+    /// node
     Recover(recover::RecoverArgs),
 }
 

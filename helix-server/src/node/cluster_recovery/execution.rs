@@ -1,4 +1,5 @@
-//! Carries out a plan in rounds. Each round plans anew, and takes only steps whose loss the operator has accepted.
+//! Carries out a plan in rounds. Each round plans anew, and takes only steps whose loss the operator has
+//! accepted.
 //! So it can end after any step, and another plan continues from there.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,5 @@
-//! Gives the replicas of lost nodes to the others, and drains the lost nodes. The cluster then refuses their disks.
+//! Gives the replicas of lost nodes to the others, and drains the lost nodes. The cluster then refuses their
+//! disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use crate::controller::moves::{Reason, Reassignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 
-/// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so the
+/// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so
+/// the
 /// last ones follow once the reassignments have ended.
 pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<(), String> {
     if lost.is_empty() {

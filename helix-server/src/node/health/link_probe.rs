@@ -1,6 +1,7 @@
 //! Finds out whose link is slow while the writes of a pair wait for its follower.
 //!
-//! The lag alone fits a slow link of either node. So the leader exchanges some bytes with a third node: if they
+//! The lag alone fits a slow link of either node. So the leader exchanges some bytes with a third node: if
+//! they
 //! travel no quicker, its own link is the cause.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,4 +1,5 @@
-//! Finds the history of a tiered partition before an operator forces it, so that it reuses none of those offsets.
+//! Finds the history of a tiered partition before an operator forces it, so that it reuses none of those
+//! offsets.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -210,7 +210,8 @@ impl Repair<'_> {
     }
 }
 
-/// Where the damage at the start of these offsets ends. Replicas of earlier releases tell only whether they can
+/// Where the damage at the start of these offsets ends. Replicas of earlier releases tell only whether they
+/// can
 /// read an offset.
 async fn readable_from<E, F: Future<Output = Result<bool, E>>>(
     offsets: Range<i64>,
