@@ -8,8 +8,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use helix_raft::{HardState, Membership};
 use helix_server::controller::commands::{
-    BrokerRegistration, ClientListener, ConfigChange, ConfigOperation, ConfigSubject, LevelChange,
-    ListChange, MetadataCommand, NewTopic, NodeRegistration,
+    BrokerRegistration, ClientListener, CommandError, ConfigChange, ConfigOperation, ConfigSubject,
+    LevelChange, ListChange, MetadataCommand, NewTopic, NodeRegistration,
 };
 use helix_server::controller::image::ClusterImage;
 use helix_server::controller::machine::MetadataMachine;
@@ -207,22 +207,34 @@ impl Node {
 /// same as the one that applied them.
 fn commands(input: &[u8]) {
     let mut node = Node::new();
-    apply(&mut node, input);
-    survives_checkpoint(&node);
+    if apply(&mut node, input) {
+        survives_checkpoint(&node);
+    }
 }
 
-fn apply(node: &mut Node, input: &[u8]) {
-    let mut rest = input;
+/// Returns whether a cluster can have this history. No leader appends a command above the level in force,
+/// whose checkpoints have no place for its effect.
+fn apply(node: &mut Node, input: &[u8]) -> bool {
+    let (mut rest, mut is_possible) = (input, true);
     for index in 1.. {
         let Some((length, behind)) = rest.split_first_chunk() else { break };
         let (command, next) = behind.split_at(usize::from(u16::from_le_bytes(*length)).min(behind.len()));
         let before = node.machine.checkpoint();
-        if !matches!(node.machine.apply(Index(index), command), Ok(Ok(_))) {
+        let is_early = is_above_level(&node.machine, command);
+        if matches!(node.machine.apply(Index(index), command), Ok(Ok(_))) {
+            is_possible &= !is_early;
+        } else {
             assert_eq!(node.machine.checkpoint(), before, "a refused command changed something");
         }
         node.machine.publish(Index(index));
         rest = next;
     }
+    is_possible
+}
+
+fn is_above_level(machine: &MetadataMachine, command: &[u8]) -> bool {
+    let in_force = machine.image().levels().helix();
+    matches!(machine.admit(command), Err(CommandError::AboveLevel { needed, .. }) if needed > in_force)
 }
 
 fn survives_checkpoint(node: &Node) {
