@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,6 @@ use crate::env::Env;
 use crate::ops::recovery_plan::ClusterRequest;
 
 const FOLDER: &str = "helix-report";
-const BLOCK_BYTES: usize = 512;
 
 /// The arguments of `report`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -47,29 +46,37 @@ impl ReportArgs {
 
 fn write_archive(path: &Path, files: &BTreeMap<String, String>, now_s: u64) -> io::Result<()> {
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    let mut out = GzEncoder::new(file, Compression::default());
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     for (name, text) in files {
-        out.write_all(&tar_header(name, text.len(), now_s)?)?;
-        out.write_all(text.as_bytes())?;
-        out.write_all(&[0; BLOCK_BYTES][..text.len().next_multiple_of(BLOCK_BYTES) - text.len()])?;
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(now_s);
+        header.set_size(text.len() as u64);
+        // Other nodes choose the names. The library refuses those that would leave the folder.
+        archive.append_data(&mut header, format!("{FOLDER}/{name}"), text.as_bytes())?;
     }
-    out.write_all(&[0; 2 * BLOCK_BYTES])?;
-    out.finish()?.sync_all()
+    archive.into_inner()?.finish()?.sync_all()
 }
 
-/// The header of a regular file, in the POSIX format. Other nodes choose the names, which must stay in the
-/// folder.
-fn tar_header(name: &str, bytes: usize, now_s: u64) -> io::Result<[u8; BLOCK_BYTES]> {
-    let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "-./".contains(it));
-    if !is_plain || name.contains("..") || name.len() > 80 {
-        return Err(io::Error::other(format!("a node has sent a file with the name {name:?}")));
+#[cfg(test)]
+mod tests {
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    #[test]
+    fn all_files_are_in_the_folder_of_the_archive() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |archive: &str, name: &str| {
+            write_archive(&dir.path().join(archive), &[(name.to_owned(), "text".to_owned())].into(), 5)
+        };
+        assert!(write("escapes", "../../.profile").is_err());
+        write("stays", "node-1/health.txt").unwrap();
+        let mut archive = tar::Archive::new(GzDecoder::new(File::open(dir.path().join("stays")).unwrap()));
+        archive.unpack(dir.path()).unwrap();
+        let text = std::fs::read_to_string(dir.path().join("helix-report/node-1/health.txt"));
+        assert_eq!(text.unwrap(), "text");
     }
-    let (mut header, path) = ([0; BLOCK_BYTES], format!("{FOLDER}/{name}"));
-    let numbers = format!("{:07o}\0{:07o}\0{:07o}\0{bytes:011o}\0{now_s:011o}\0        0", 0o644, 0, 0);
-    for (at, field) in [(0, &*path), (100, &numbers), (257, "ustar\u{0}00")] {
-        header[at..at + field.len()].copy_from_slice(field.as_bytes());
-    }
-    let checksum: u32 = header.iter().copied().map(u32::from).sum();
-    header[148..155].copy_from_slice(format!("{checksum:06o}\0").as_bytes());
-    Ok(header)
 }
