@@ -258,7 +258,12 @@ impl<'a> Callee<'a> {
     }
 
     pub(crate) async fn send_probe(self, bytes: u32, limit: Duration) -> Option<()> {
-        Self { timeout: limit, ..self }.ask(|it| NodeCall::Probe(probe_payload(bytes), it)).await
+        let (callee, payload) = (Self { timeout: limit, ..self }, probe_payload(bytes));
+        if callee.broker.parts.cluster.is_older(callee.node, Protocol::PROBES) {
+            // An earlier release takes the bytes for the name of a share group, and knows nothing of that.
+            return callee.archived(&payload, BTreeSet::new()).await.map(drop);
+        }
+        callee.ask(|it| NodeCall::Probe(payload, it)).await
     }
 
     pub(crate) async fn fetch_probe(self, bytes: u32, limit: Duration) -> Option<()> {

@@ -1,8 +1,7 @@
 //! Finds out whose link is slow while the writes of a pair wait for its follower.
 //!
 //! The lag alone fits a slow link of either node. So the leader exchanges some bytes with a third node: if
-//! they
-//! travel no quicker, its own link is the cause.
+//! they travel no quicker, its own link is the cause.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -71,7 +70,7 @@ pub(super) async fn run(broker: &Broker) {
 async fn is_own_link_slow(broker: &Broker, partners: &BTreeSet<NodeId>, first: &Sample) -> bool {
     let cluster = &broker.parts.cluster;
     let is_third = |node: &NodeId| {
-        !partners.contains(node) && broker.is_alive(*node) && !cluster.is_older(*node, Protocol::RECOVERY)
+        !partners.contains(node) && broker.is_alive(*node) && !cluster.is_older(*node, Protocol::STORES)
     };
     let thirds = Vec::from_iter(cluster.nodes().into_iter().filter(is_third).take(MAX_THIRD_NODES));
     if thirds.is_empty() {
@@ -83,6 +82,9 @@ async fn is_own_link_slow(broker: &Broker, partners: &BTreeSet<NodeId>, first: &
     let in_bytes = probe_bytes(most_growth(partners, &first.received, &now.received), now.at - first.at);
     let probe = async |node| {
         Callee::new(broker, node).send_probe(out_bytes, PROBE_LIMIT).await?;
+        if cluster.is_older(node, Protocol::RECOVERY) {
+            return Some(());
+        }
         Callee::new(broker, node).fetch_probe(in_bytes, PROBE_LIMIT).await
     };
     join_all(Vec::from_iter(thirds.into_iter().map(probe))).await.iter().all(Option::is_none)
