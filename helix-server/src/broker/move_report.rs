@@ -209,7 +209,7 @@ impl Reporter<'_> {
                 Some(silent) => format!(
                     "a leader: start node {silent}; with an empty disk only if its own is lost for good"
                 ),
-                None => "a leader: if that lasts, `helix-server recover` says why".to_owned(),
+                None => "a leader: if that lasts, `helix-server cluster recover` says why".to_owned(),
             });
         }
         let silent = match &self.changing.get(&group)?.stage {

@@ -25,6 +25,15 @@ impl Broker {
         self.call_node_via(*via, to, body).await
     }
 
+    /// Calls a node whichever disk it runs with. Without a leader of the metadata, a new disk can't register.
+    pub(crate) async fn call_any_disk(&self, to: NodeId, body: Bytes, limit: Duration) -> Option<Bytes> {
+        let running = self.parts.cluster.supported_by(to).map(|(disk, _)| disk);
+        if self.is_alive(to) || !running.is_some_and(|disk| self.liveness().is_alive(disk)) {
+            return self.call_node(to, body, limit).await;
+        }
+        self.parts.user_calls.send(to, UserCallPart::NodeRequest(to), body, Instant::now() + limit).await.ok()
+    }
+
     /// Calls a node through the node `via`. The call ends as soon as `via` counts as lost, because another
     /// node takes over its partitions then.
     pub(crate) async fn call_node_via(&self, via: NodeId, to: NodeId, body: Bytes) -> Option<Bytes> {

@@ -207,6 +207,14 @@ impl ClusterImage {
         current.chain(self.disks.iter().map(|(replica, disk)| (*replica, disk.incarnation)))
     }
 
+    /// The nodes that have registered another disk before their current one, since level 2.
+    pub(crate) fn nodes_with_former_disks(&self) -> BTreeSet<NodeId> {
+        let is_former = |disk: &ReplicaId| {
+            self.broker_of_replica(*disk).is_none() && !self.nodes.removed.contains_key(disk)
+        };
+        self.disks.iter().filter(|(disk, _)| is_former(disk)).map(|(_, disk)| disk.node).collect()
+    }
+
     /// The feature levels in force.
     pub fn levels(&self) -> &Levels {
         &self.levels

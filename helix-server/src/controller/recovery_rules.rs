@@ -42,6 +42,8 @@ pub(crate) struct Replica {
 pub(crate) struct Log {
     pub(crate) last: (Term, Index),
     pub(crate) offsets: Range<i64>,
+    /// The replica knows that the records below this offset are committed.
+    pub(crate) committed_end: i64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,6 +59,8 @@ pub(crate) enum Corruption {
 pub(crate) struct Holder {
     pub(crate) node: NodeId,
     pub(crate) disk: ReplicaId,
+    /// The node has run with another disk before this one.
+    pub(crate) has_former_disk: bool,
     pub(crate) replica: Replica,
 }
 
@@ -114,6 +118,28 @@ impl Facts {
         (self.holders.iter().filter_map(step_for).collect(), choice, loss)
     }
 
+    /// The nodes whose replicas have had their records on another disk.
+    pub(crate) fn former_disks(&self) -> Vec<NodeId> {
+        let is_elsewhere = |it: &&Holder| match &it.replica.log {
+            Some(log) => it.has_former_disk && (log.last.1 == Index::ZERO || self.has_missed_takeover(log)),
+            None => it.replica.state == CopyState::Replaced,
+        };
+        self.holders.iter().filter(is_elsewhere).map(|it| it.node).collect()
+    }
+
+    fn has_missed_takeover(&self, log: &Log) -> bool {
+        self.last_takeover.is_some_and(|last| log.last.0 < last.term)
+    }
+
+    /// A later leader may have committed other records at the offsets that the best copy has not seen
+    /// committed. A takeover may have used any offsets again.
+    fn doubtful_from(&self, end: i64) -> Option<i64> {
+        let certain_end = |log: &Log| if self.has_missed_takeover(log) { 0 } else { log.committed_end };
+        let logs = self.holders.iter().filter_map(|it| it.replica.log.as_ref());
+        let certain_end = logs.map(certain_end).chain([self.stored_end()]).max().unwrap_or(0);
+        Some(certain_end).filter(|it| *it < end && !planted("doubt-is-hidden"))
+    }
+
     fn in_service(&self) -> impl Iterator<Item = (&Holder, &Standing)> {
         self.holders.iter().filter_map(|it| Some((it, it.replica.standing.as_ref()?)))
     }
@@ -159,7 +185,8 @@ impl Facts {
                     .filter(|(it, _)| it.node != holder.node)
                     .map(|(it, _)| it.replica.end());
                 let from = elsewhere.chain([*offset, self.stored_end()]).max().unwrap_or(0);
-                Loss::Unknown { from, because: format!("the log on node {} is corrupt", holder.node) }
+                let because = format!("the log on node {} is corrupt", holder.node);
+                Loss::Unknown { from, because, doubtful_from: None }
             }
         };
         Some((Choice::DropCorrupt(holder.node), loss))
@@ -202,7 +229,7 @@ impl Facts {
             1 => format!("the copy of node {nodes} is missing"),
             _ => format!("the copies of nodes {nodes} are missing"),
         };
-        Loss::Unknown { from, because }
+        Loss::Unknown { from, because, doubtful_from: self.doubtful_from(from) }
     }
 }
 

@@ -318,7 +318,13 @@ impl<'a> Callee<'a> {
         if self.broker.parts.cluster.is_older(self.node, call.since()) {
             return None;
         }
-        self.broker.call_node(self.node, versioned::encode(&call).into(), self.timeout).await
+        let body = versioned::encode(&call).into();
+        match call {
+            NodeCall::Survey(_) | NodeCall::Force(..) | NodeCall::BugReport(_) => {
+                self.broker.call_any_disk(self.node, body, self.timeout).await
+            }
+            _ => self.broker.call_node(self.node, body, self.timeout).await,
+        }
     }
 }
 

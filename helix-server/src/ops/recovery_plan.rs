@@ -43,6 +43,8 @@ pub(crate) struct Plan {
     pub(crate) reassigned: usize,
     /// Those of them for which too few nodes remain.
     pub(crate) with_fewer_replicas: usize,
+    /// The nodes with steps to take that accept none from other nodes, for lack of TLS.
+    pub(crate) closed_nodes: BTreeSet<NodeId>,
 }
 
 /// The plan for one partition, or for the metadata. The offsets of the metadata are the indexes of its
@@ -55,6 +57,8 @@ pub(crate) struct GroupPlan {
     pub(crate) copies: Vec<Copy>,
     /// What loses nothing, and must be done or ruled out first.
     pub(crate) steps: Vec<Step>,
+    /// The nodes whose earlier disks may have what would be lost. Only the operator knows if those still exist.
+    pub(crate) former_disks: Vec<NodeId>,
     /// What happens if the missing copies stay missing.
     pub(crate) choice: Choice,
     pub(crate) loss: Loss,
@@ -98,6 +102,7 @@ pub(crate) enum Step {
     RepairDirectory(NodeId),
     CheckNode(NodeId),
     AwaitReplica(NodeId),
+    MountFormerDisk(NodeId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +130,8 @@ pub(crate) enum Loss {
     Unknown {
         from: i64,
         because: String,
+        /// The chosen copy doesn't know that its records from here on were committed. Others may have been.
+        doubtful_from: Option<i64>,
     },
 }
 
@@ -153,14 +160,29 @@ impl Plan {
 
     /// The steps that lose nothing, each with the number of groups that wait for it.
     pub(crate) fn steps(&self) -> Vec<String> {
-        let mut counts = BTreeMap::<&Step, (bool, usize)>::new();
-        for step in self.metadata.iter().flat_map(|it| &it.steps) {
+        self.describe_steps(|it| {
+            it.steps
+                .iter()
+                .cloned()
+                .chain(it.former_disks.iter().copied().map(Step::MountFormerDisk))
+                .collect()
+        })
+    }
+
+    /// Those of them that an execution waits for.
+    pub(crate) fn blocking_steps(&self) -> Vec<String> {
+        self.describe_steps(|it| it.steps.clone())
+    }
+
+    fn describe_steps(&self, steps_of: fn(&GroupPlan) -> Vec<Step>) -> Vec<String> {
+        let mut counts = BTreeMap::<Step, (bool, usize)>::new();
+        for step in self.metadata.iter().flat_map(steps_of) {
             counts.entry(step).or_default().0 = true;
         }
-        for step in self.partitions.iter().flat_map(|it| &it.steps) {
+        for step in self.partitions.iter().flat_map(steps_of) {
             counts.entry(step).or_default().1 += 1;
         }
-        let sentence = |(step, waiting): (&Step, (bool, usize))| match waiting {
+        let sentence = |(step, waiting): (Step, (bool, usize))| match waiting {
             (true, 0) => format!("{step} The metadata waits for it."),
             (false, 1) => format!("{step} 1 partition waits for it."),
             (false, count) => format!("{step} {count} partitions wait for it."),
@@ -282,6 +304,11 @@ impl Display for Step {
                 write!(out, "Check the log of node {node}: it is stuck, or needs an upgrade.")
             }
             Self::AwaitReplica(node) => write!(out, "Let node {node} open its replicas, or see its log."),
+            Self::MountFormerDisk(node) => write!(
+                out,
+                "If the disk that node {node} had before still works, restart the node with it. To change disks \
+                 later, first give its topics more replicas."
+            ),
         }
     }
 }
@@ -306,8 +333,13 @@ impl Display for Loss {
                 let ranges = Vec::from_iter(ranges.iter().map(|it| format!("{}..{}", it.start, it.end)));
                 write!(out, "offsets {}", ranges.join(", "))
             }
-            Self::Unknown { from: 0, because } => write!(out, "everything, because {because}"),
-            Self::Unknown { from, because } => write!(out, "unknown from {from} on, because {because}"),
+            Self::Unknown { from: 0, because, .. } => write!(out, "everything, because {because}"),
+            Self::Unknown { from, because, doubtful_from } => {
+                write!(out, "unknown from {from} on, because {because}")?;
+                doubtful_from.map_or(Ok(()), |first| {
+                    write!(out, "; {first}..{from} stay, but other records may have been acknowledged there")
+                })
+            }
         }
     }
 }
@@ -318,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_confirmation_covers_only_the_same_loss_or_a_smaller_one() {
-        let from = |from| Loss::Unknown { from, because: String::new() };
+        let from = |from| Loss::Unknown { from, because: String::new(), doubtful_from: None };
         let offsets = |start| Loss::Offsets(Vec::from_iter(std::iter::once(start..start + 2)));
         let losses = [Loss::None, offsets(5), offsets(9), from(7), from(0)];
         let covered =

@@ -5,18 +5,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use helix_raft::{GroupId, planted};
+use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
 use crate::broker::Broker;
 use crate::config::tiering::{ENABLE, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
 use crate::levels::Level;
+use crate::store::StoreError;
 use crate::tier::description::Description;
 use crate::tier::members::NOT_OWNED;
-use crate::tier::object::SEGMENTS;
+use crate::tier::object::{SEGMENTS, parse_name};
 
-/// The start of the reason that no waiting mends.
-pub(crate) const NOT_DESCRIBED: &str = "it was not described";
 const PROOF_TIME: Duration = Duration::from_secs(10);
 const PROOF_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
@@ -33,7 +33,26 @@ pub(crate) struct Found {
     pub(crate) attachment: Attachment,
 }
 
-pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found>, String> {
+/// Why no replica can continue after the history.
+#[derive(Debug, Error)]
+pub(crate) enum HistoryError {
+    /// The store has segments up to this offset. No waiting mends that.
+    #[error(
+        "it was not described, which takes feature level {}; only the old disk can tell",
+        Level::ATTACHMENTS
+    )]
+    NotDescribed { end: i64 },
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<StoreError> for HistoryError {
+    fn from(error: StoreError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found>, HistoryError> {
     let (tier, stores) = (broker.tier(), &broker.health().view().stores);
     if !tier.has_level()
         || !(tier.remote.exists() || stores.reports().any(|it| it.has_store))
@@ -47,7 +66,7 @@ pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found
         sleep(PROOF_PAUSE).await;
     }
     if tier.owns_store() == Some(false) {
-        return Err(NOT_OWNED.to_owned());
+        return Err(HistoryError::Unavailable(NOT_OWNED.to_owned()));
     }
     let folder = tier.remote.own_folder(group);
     match tier.remote.call(move |store| async move { Description::find(&store, folder).await }).await? {
@@ -57,16 +76,14 @@ pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found
         }
         // Without most nodes there is no proof. A description counts even then, but its absence doesn't.
         None if !tier.is_proven() => {
-            Err(stores.fault.clone().unwrap_or_else(|| "this node may have another store".to_owned()))
+            let why = stores.fault.clone().unwrap_or_else(|| "this node may have another store".to_owned());
+            Err(HistoryError::Unavailable(why))
         }
-        None if broker.image().attachments().contains_key(&group)
-            || tier.remote.names(folder.path(SEGMENTS)).await?.is_empty() =>
-        {
-            Ok(None)
+        None if broker.image().attachments().contains_key(&group) => Ok(None),
+        None => {
+            let names = tier.remote.names(folder.path(SEGMENTS)).await?;
+            let ends = names.iter().map(|name| parse_name(name).map_or(i64::MAX, |(_, end)| end));
+            ends.max().map_or(Ok(None), |end| Err(HistoryError::NotDescribed { end }))
         }
-        None => Err(format!(
-            "{NOT_DESCRIBED}, which takes feature level {}; only the old disk can tell",
-            Level::ATTACHMENTS
-        )),
     }
 }

@@ -15,7 +15,7 @@ use crate::controller::levels;
 use crate::controller::recovery_rules::{Facts, Holder, Replica, Stored, Survey};
 use crate::coordinator::node_call::Callee;
 use crate::ids::{METADATA_GROUP, NodeId};
-use crate::ops::recovery_plan::{CopyState, GroupPlan, Plan};
+use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan};
 
 /// A node that only restarts is back sooner.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(5);
@@ -45,7 +45,9 @@ struct Cluster<'a> {
     nodes: Vec<NodeId>,
     /// The disk of each node that has responded.
     disks: BTreeMap<NodeId, ReplicaId>,
-    /// For each of those, the nodes that it misses.
+    /// The nodes that have had another disk.
+    with_former_disks: BTreeSet<NodeId>,
+    /// For each node that has responded, the nodes that it misses.
     down: BTreeMap<NodeId, BTreeMap<NodeId, Duration>>,
     /// Each node that another one hears, with one of those.
     heard: BTreeMap<NodeId, NodeId>,
@@ -80,12 +82,30 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
     }
     partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
     let metadata = metadata.map(|facts| group_plan("", 0, METADATA_GROUP, &facts));
-    Plan { metadata, partitions, ..cluster.of_lost_nodes() }
+    let plan = Plan { metadata, partitions, ..cluster.of_lost_nodes() };
+    Plan { closed_nodes: closed_nodes(broker, &plan), ..plan }
+}
+
+fn closed_nodes(broker: &Broker, plan: &Plan) -> BTreeSet<NodeId> {
+    let is_closed =
+        |node: &NodeId| *node != broker.node() && broker.live_config().started().refuses_new_nodes();
+    let forced = plan.groups().filter(|it| !matches!(it.choice, Choice::Election(_)));
+    forced.filter_map(|it| it.choice.node()).filter(is_closed).collect()
 }
 
 fn group_plan(topic: &str, partition: i32, group: GroupId, facts: &Facts) -> GroupPlan {
     let (steps, choice, loss) = facts.decide();
-    GroupPlan { topic: topic.to_owned(), partition, group, copies: facts.copies(), steps, choice, loss }
+    let former_disks = if loss == Loss::None { Vec::new() } else { facts.former_disks() };
+    GroupPlan {
+        topic: topic.to_owned(),
+        partition,
+        group,
+        copies: facts.copies(),
+        steps,
+        former_disks,
+        choice,
+        loss,
+    }
 }
 
 async fn histories(
@@ -132,6 +152,7 @@ impl<'a> Cluster<'a> {
             lost,
             nodes: nodes.clone(),
             disks,
+            with_former_disks: image.nodes_with_former_disks(),
             down: [(broker.node(), down)].into(),
             heard,
             led,
@@ -170,7 +191,7 @@ impl<'a> Cluster<'a> {
             None if self.lost.contains(&node) => Replica::unknown(CopyState::Lost),
             None => Replica::unknown(CopyState::Down),
         };
-        Holder { node, disk, replica }
+        Holder { node, disk, has_former_disk: self.with_former_disks.contains(&node), replica }
     }
 
     /// Every node has the metadata, on the disk that it runs with.

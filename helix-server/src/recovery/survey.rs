@@ -84,19 +84,25 @@ async fn describe(broker: &Broker, status: ReplicaStatus, until: Instant) -> Rep
 /// A log that was cut at corruption ends before its stored entries do.
 async fn stored_log(broker: &Broker, group: GroupId, last_index: Option<Index>) -> Log {
     let Some(bounds) = broker.dirs().of_group(group).wal.bounds(group.to_wal()) else {
-        return Log { last: Default::default(), offsets: 0..0 };
+        return Log { last: Default::default(), offsets: 0..0, committed_end: 0 };
     };
     let last = (bounds.last_term.to_raft(), bounds.last_index.to_raft());
     if group == METADATA_GROUP {
-        return Log { last, offsets: 0..last_index.unwrap_or(last.1).0 as i64 };
+        let end = last_index.unwrap_or(last.1).0 as i64;
+        return Log {
+            last,
+            offsets: 0..end,
+            committed_end: end.min(broker.metadata_applied().get().0 as i64),
+        };
     }
     let end = match last_index.filter(|index| *index < last.1) {
         Some(index) => offset_at(broker, group, index.next()).await,
         None => bounds.next_offset.0 as i64,
     };
-    let start =
-        broker.parts.partitions.get(group).map_or(bounds.start_offset.0 as i64, |view| view.log_start());
-    Log { last, offsets: start.min(end)..end }
+    let view = broker.parts.partitions.get(group);
+    let start = view.as_ref().map_or(bounds.start_offset.0 as i64, |view| view.log_start());
+    let committed_end = view.map_or(start, |view| view.high_watermark());
+    Log { last, offsets: start.min(end)..end, committed_end: committed_end.min(end) }
 }
 
 async fn corruption(broker: &Broker, group: GroupId, damage: Damage, end: i64, until: Instant) -> Corruption {

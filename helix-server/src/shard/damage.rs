@@ -14,7 +14,7 @@ use crate::ids::{METADATA_GROUP, NodeId};
 impl Shard {
     pub(super) fn request_repair(&self, group: GroupId, damaged: Index) {
         if damaged == Damage::WHOLE_LOG {
-            return warn!(%group, "the log of a partition's only replica is unusable: run `helix-server recover`");
+            return warn!(%group, "the log of a partition's only replica is unusable: run `helix-server cluster recover`");
         }
         warn!(%group, index = %damaged, "cannot read an entry after the last checkpoint: this replica opens once the entry is readable or repaired from another node");
         self.context.repairs.report(group, damaged);

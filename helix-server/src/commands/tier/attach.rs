@@ -25,7 +25,7 @@ use crate::tier::members::{Members, Owner};
 use crate::versioned;
 
 const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
-     `helix-server recover`";
+     `helix-server cluster recover`";
 const EXPIRED: &str =
     "retention would delete all its records at once: add --config retention.ms=-1, or --allow-expiry";
 const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \

@@ -22,13 +22,13 @@ fn facts(words: &str) -> Facts {
                     may_campaign: word != "e",
                     membership,
                 }),
-                log: Some(Log { last, offsets: 0..end as i64 }),
+                log: Some(Log { last, offsets: 0..end as i64, committed_end: end as i64 }),
                 ..Replica::unknown(if recovering { CopyState::Recovering } else { CopyState::Sound })
             },
         };
         // An empty replica is on a new disk.
         let disk = ReplicaId(number as u64 + if word == "e" { 100 } else { 0 });
-        Holder { node: NodeId(number), disk, replica }
+        Holder { node: NodeId(number), disk, has_former_disk: word == "e", replica }
     };
     Facts { holders: (1..).zip(words.split(' ')).map(holder).collect(), ..Facts::default() }
 }
@@ -90,4 +90,28 @@ fn a_corrupt_copy_names_its_loss_and_waits_for_the_nodes_that_may_repair_it() {
             Replica { corruption: Some(corruption), ..Replica::unknown(CopyState::Corrupt) };
         assert_eq!(decided(&facts), expected, "{words}");
     }
+}
+
+#[test]
+fn records_that_no_copy_has_seen_committed_are_doubtful() {
+    let doubtful_from = |facts: &Facts| match facts.decide().2 {
+        Loss::Unknown { from: 9, doubtful_from, .. } => doubtful_from,
+        other => panic!("{other:?}"),
+    };
+    let mut facts = facts("s1:9 s1:4 l l l");
+    assert_eq!(doubtful_from(&facts), None);
+    facts.holders[0].replica.log.as_mut().unwrap().committed_end = 2;
+    assert_eq!(doubtful_from(&facts), Some(4));
+    facts.last_takeover = Some(Takeover { term: Term(100_001), replica: ReplicaId(3), forced: true });
+    assert_eq!(doubtful_from(&facts), Some(0));
+}
+
+#[test]
+fn a_former_disk_is_named_if_it_may_have_the_records() {
+    let mut returned = facts("s1:5");
+    returned.holders[0].has_former_disk = true;
+    assert_eq!(returned.former_disks(), []);
+    returned.last_takeover = Some(Takeover { term: Term(100_001), replica: ReplicaId(9), forced: true });
+    assert_eq!(returned.former_disks(), [NodeId(1)]);
+    assert_eq!(facts("r1:5 e").former_disks(), [NodeId(2)]);
 }

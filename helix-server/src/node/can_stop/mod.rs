@@ -14,6 +14,7 @@ use helix_raft::ReplicaId;
 use helix_raft::{GroupId, Membership};
 use tokio::time::Instant;
 
+use crate::api::Services;
 use crate::broker::Broker;
 use crate::cluster::peer_rules::stop::{Effect, Nodes};
 use crate::cluster::peer_rules::{PeerSnapshot, Reach};
@@ -44,14 +45,15 @@ pub(super) struct CanStop {
 struct Member {
     me: Identity,
     founded: Arc<FoundedCluster>,
-    /// The broker is gone when the node stops.
-    broker: Weak<Broker>,
+    /// They are gone when the node stops.
+    services: Weak<Services>,
 }
 
 impl CanStop {
     /// The node belongs to this cluster.
-    pub(super) fn join(&self, me: Identity, founded: &Arc<FoundedCluster>, broker: &Arc<Broker>) {
-        let member = Member { me, founded: Arc::clone(founded), broker: Arc::downgrade(broker) };
+    pub(super) fn join(&self, me: Identity, services: &Arc<Services>) {
+        let founded = Arc::clone(&services.broker.parts.founded);
+        let member = Member { me, founded, services: Arc::downgrade(services) };
         // A node joins only once.
         let _set = self.member.set(member);
     }
@@ -59,9 +61,13 @@ impl CanStop {
     /// Whether the node can be stopped, and which groups would be unavailable meanwhile.
     pub(super) async fn check(self) -> Readiness {
         let mut answer = self.check_groups().await;
-        let Some(broker) = self.member.get().and_then(|member| member.broker.upgrade()) else {
+        let Some(services) = self.member.get().and_then(|member| member.services.upgrade()) else {
             return answer;
         };
+        let broker = &services.broker;
+        if !answer.is_ready() {
+            answer.reasons.extend(services.recovery.recent(broker).await.advice());
+        }
         let health = broker.health().view();
         // A secondary directory goes offline first, and the others are still needed then.
         let more = if broker.dirs().is_single() {
@@ -80,7 +86,7 @@ impl CanStop {
         let Some(member) = self.member.get() else {
             return Readiness::unready("this node has not joined its cluster yet");
         };
-        let Some(broker) = member.broker.upgrade() else {
+        let Some(broker) = member.services.upgrade().map(|it| Arc::clone(&it.broker)) else {
             return Readiness::unready("this node is stopping already");
         };
         let image = broker.image();

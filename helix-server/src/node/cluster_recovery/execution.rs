@@ -1,6 +1,5 @@
 //! Carries out a plan in rounds. Each round plans anew, and takes only steps whose loss the operator has
-//! accepted.
-//! So it can end after any step, and another plan continues from there.
+//! accepted. So it can end after any step, and another plan continues from there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -75,7 +74,7 @@ impl Execution {
             unannounced: current().filter(|it| it.steps.is_empty() && !self.is_accepted(it)).count(),
             reassigning: plan.reassigned,
             lost: plan.lost.clone(),
-            remarks: plan.steps(),
+            remarks: plan.blocking_steps(),
         }
     }
 
@@ -116,6 +115,8 @@ impl Execution {
         let (mut by_node, now) = (BTreeMap::<NodeId, Vec<GroupId>>::new(), Instant::now());
         for group in groups {
             let is_ready = group.steps.is_empty() && self.is_accepted(group);
+            let is_ready =
+                is_ready && !(matches!(group.choice, Choice::Empty(_)) && planted("empty-stays-offline"));
             let Some(node) = group.choice.node().filter(|_| is_ready) else { continue };
             let is_election = matches!(group.choice, Choice::Election(_));
             let first = (group.choice, if is_election { now + ELECTION_TIME } else { now });

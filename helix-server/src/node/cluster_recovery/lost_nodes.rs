@@ -12,8 +12,7 @@ use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 
 /// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so
-/// the
-/// last ones follow once the reassignments have ended.
+/// the last ones follow once the reassignments have ended.
 pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<(), String> {
     if lost.is_empty() {
         return Ok(());

@@ -93,7 +93,7 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
          lack them. Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up \
-         their entries. For a partition without a leader, run `helix-server recover`: \
+         their entries. For a partition without a leader, run `helix-server cluster recover`: \
          see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );
@@ -116,7 +116,7 @@ pub(super) fn of_lost_ends(broker: &Broker) -> Option<Finding> {
     }
     let advice = format!(
         "The corruption may have destroyed the newest records of partitions that have no other replica: {}. \
-         They stay offline until you accept that. Run `helix-server recover` on that node.",
+         They stay offline until you accept that. Run `helix-server cluster recover`.",
         list(broker, &waiting)
     );
     (!waiting.is_empty()).then(|| Condition::RecordsDamaged.found(broker.node(), advice))

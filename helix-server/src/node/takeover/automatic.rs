@@ -109,7 +109,8 @@ impl Unsettled {
             let count = stranded.len();
             warn!(
                 count,
-                first, "partitions have had no leader since a disk was replaced: run `helix-server recover`"
+                first,
+                "partitions have had no leader since a disk was replaced: run `helix-server cluster recover`"
             );
         }
         if !proposed.is_empty() {

@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::recovery::history::{DELETE_ON_DISABLE, NOT_DESCRIBED, find, may_have_some};
+use crate::recovery::history::{DELETE_ON_DISABLE, HistoryError, find, may_have_some};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,15 +47,15 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
     let candidates = Vec::from_iter(groups.iter().filter_map(|group| Candidate::of(broker, *group)));
     let search = |it: Candidate| async move {
         let outcome = timeout_at(deadline, find(broker, it.group)).await;
-        (it, outcome.unwrap_or(Err("the store is slow".to_owned())))
+        (it, outcome.unwrap_or(Err(HistoryError::Unavailable("the store is slow".to_owned()))))
     };
     for (Candidate { group, is_tiered, log_end }, outcome) in
         stream::iter(candidates).map(search).buffered(AT_ONCE).collect::<Vec<_>>().await
     {
         match outcome {
             Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
-            // Nobody can tell where that history ends, and this replica has records to continue with.
-            Err(why) if log_end > 0 && why.starts_with(NOT_DESCRIBED) => {}
+            // This replica reaches as far, so it reuses none of those offsets.
+            Err(HistoryError::NotDescribed { end }) if end <= log_end => {}
             Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.

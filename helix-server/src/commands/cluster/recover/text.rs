@@ -41,6 +41,13 @@ pub(super) fn of_plan(plan: &Plan) -> String {
             plan.with_fewer_replicas
         );
     }
+    if !plan.closed_nodes.is_empty() {
+        text += &format!(
+            "\nThe cluster is secured, and its nodes have no TLS, so they take no steps from each other. Run this \
+             command on {} too.\n",
+            nodes(&plan.closed_nodes)
+        );
+    }
     text
 }
 
