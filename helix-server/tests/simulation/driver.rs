@@ -1,6 +1,7 @@
 //! The program of `scripts/simulate`: runs schedules for a given time.
 
 mod clients;
+mod coverage;
 mod crowd;
 mod explore;
 mod faults;
@@ -8,6 +9,7 @@ mod fleet;
 mod job_faults;
 mod machine;
 mod network;
+mod operator;
 mod plan;
 mod process;
 mod replay;

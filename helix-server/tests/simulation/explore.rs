@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::coverage::Coverage;
 use crate::plan::Plan;
 use crate::witness::Seen;
 use crate::world::{self, Outcome};
@@ -34,6 +35,7 @@ pub(crate) struct Summary {
     pub(crate) simulated: Duration,
     pub(crate) took: Duration,
     pub(crate) seen: Seen,
+    coverage: Coverage,
     /// Seeds that broke a guarantee, with the violation.
     pub(crate) broken: Vec<(u64, String)>,
 }
@@ -45,6 +47,7 @@ impl Summary {
         self.acknowledged += outcome.acknowledged;
         self.simulated += outcome.simulated;
         self.seen.add(&outcome.seen);
+        self.coverage.add(outcome.coverage);
         self.broken.extend(outcome.verdict.map(|verdict| (seed, verdict)));
     }
 }
@@ -63,7 +66,7 @@ impl std::fmt::Display for Summary {
             self.simulated.as_secs_f64() / seconds,
             self.schedules as f64 * 60.0 / seconds,
         )?;
-        write!(f, "{:?}", self.seen)
+        write!(f, "{}{:?}", self.coverage, self.seen)
     }
 }
 
@@ -114,6 +117,7 @@ pub(crate) fn run_plan(plan: Plan) -> Outcome {
         acknowledged: 0,
         simulated: Duration::ZERO,
         seen: Seen::default(),
+        coverage: Coverage::default(),
         fingerprint: 0,
     });
     outcome.verdict = outcome.verdict.or(panicked);

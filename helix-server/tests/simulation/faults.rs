@@ -2,6 +2,7 @@
 
 mod dirs;
 mod last_copy;
+mod lost_machines;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use crate::clients::mover;
 use crate::machine::Ended;
 use crate::network::Place;
+use crate::operator::Operator;
 use crate::plan::{self, Plan, Shrinking};
 use crate::witness::is_upgrade_needed;
 use crate::world::World;
@@ -69,7 +71,7 @@ pub(crate) enum Fault {
     Release,
     /// The disk that a machine had before takes the place of its current one.
     DiskReturns,
-    /// The operator forces partitions with few replicas, whether they need it or not.
+    /// The operator recovers partitions with few replicas, whether they need it or not.
     Operator,
     /// A spare machine becomes a node.
     Join,
@@ -161,6 +163,7 @@ pub(crate) struct Faults {
     kinds: Vec<(Fault, u32)>,
     /// The operator forces partitions with up to this many replicas.
     forced_up_to: usize,
+    operator: Operator,
     later: Vec<(Instant, Later)>,
     /// The machine whose disk is not replaced in every group with more replicas yet.
     lost_disk: Option<Place>,
@@ -179,6 +182,7 @@ impl Faults {
             shrinking: plan.shrinking,
             kinds: plan.faults.clone(),
             forced_up_to: plan.few_replicas.map_or(0, |few| few.forced_up_to),
+            operator: Operator::default(),
             later: Vec::new(),
             lost_disk: None,
             damaged: BTreeSet::new(),
@@ -330,6 +334,13 @@ impl Faults {
             .expect("the weights add up");
         let place = world.members().choose(&mut self.random).expect("there are several nodes");
         tracing::info!(?fault, node = place + 1, "injecting a fault");
+        if self.try_fault(world, fault, place).await {
+            world.coverage.note_fault(fault);
+        }
+    }
+
+    /// Returns whether the fault is possible at the moment.
+    async fn try_fault(&mut self, world: &mut World, fault: Fault, place: Place) -> bool {
         match fault {
             Fault::Kill => self.kill(world, &[place]),
             Fault::KillSeveral => {
@@ -373,33 +384,39 @@ impl Faults {
             Fault::SyncFails if self.may_lose_power(world, place) => self.fail_syncs(world, place),
             Fault::TornWrite => self.tear_a_write(world, place),
             Fault::DiskLost if self.may_lose_disk(world, place) => self.lose_disk(world, place),
-            Fault::DiskReturns => self.return_disk(world, self.lost_disk.unwrap_or(place)),
-            Fault::Operator => self.force(world),
-            Fault::Damage if self.may_damage(world, place) => self.damage(world, place),
-            Fault::Sicken => self.sicken(world, place),
-            Fault::UnreadableSurvivor => self.leave_unreadable_survivor(world, place).await,
-            Fault::CorruptSurvivor => self.leave_corrupt_survivor(world, place).await,
-            Fault::Damage => _ = world.machines[place].damage_index(&mut self.random),
+            Fault::DiskReturns => return self.return_disk(world, self.lost_disk.unwrap_or(place)),
+            Fault::Operator if world.plan.forces_by_hand => self.force(world),
+            Fault::Operator => self.follow_plan(world).await,
+            Fault::Damage if self.may_damage(world, place) => return self.damage(world, place),
+            Fault::Sicken => return self.sicken(world, place),
+            Fault::UnreadableSurvivor => return self.leave_unreadable_survivor(world, place).await,
+            Fault::CorruptSurvivor => return self.leave_corrupt_survivor(world, place).await,
+            Fault::Damage => {
+                // The index is derived from the log, so no record is corrupt.
+                world.machines[place].damage_index(&mut self.random);
+                return false;
+            }
             Fault::Clock => world.machines[place].turn_clock(self.random.random_range(-600_000..600_000)),
-            Fault::Release => self.change_release(world, place),
-            Fault::Join => world.join(),
-            Fault::Death => self.let_die(world, place),
+            Fault::Release => return self.change_release(world, place),
+            Fault::Join => return world.join(),
+            Fault::Death => return self.let_die(world, place),
             Fault::Drain => self.drain(world, place),
-            // Not possible at the moment.
-            Fault::Power | Fault::PowerEverywhere | Fault::SyncFails | Fault::DiskLost => {}
+            Fault::Power | Fault::PowerEverywhere | Fault::SyncFails | Fault::DiskLost => return false,
         }
+        true
     }
 
     /// Upgrades a node, or takes it back to the earlier release as long as the level has not been raised.
-    fn change_release(&mut self, world: &mut World, place: Place) {
-        let Some(earlier) = self.earlier_release else { return };
+    fn change_release(&mut self, world: &mut World, place: Place) -> bool {
+        let Some(earlier) = self.earlier_release else { return false };
         let newest = match world.machines[place].is_old_release() {
             true => Level::NEWEST,
             false if world.level() <= earlier => earlier,
-            false => return,
+            false => return false,
         };
         world.machines[place].install(newest);
         world.machines[place].ask_to_stop();
+        true
     }
 
     fn drain(&mut self, world: &mut World, place: Place) {
@@ -424,11 +441,13 @@ impl Faults {
         self.in_ms(6000, Later::Start(place));
     }
 
-    fn let_die(&mut self, world: &mut World, place: Place) {
-        if world.members().all(|place| world.machines[place].runs()) {
+    fn let_die(&mut self, world: &mut World, place: Place) -> bool {
+        let is_possible = world.members().all(|place| world.machines[place].runs());
+        if is_possible {
             world.machines[place].kill_process();
             self.in_ms(12_000, Later::Start(place));
         }
+        is_possible
     }
 
     fn other(&mut self, world: &World, place: Place) -> Place {
@@ -489,15 +508,16 @@ impl Faults {
         self.in_ms(2000, Later::Start(place));
     }
 
-    fn return_disk(&mut self, world: &mut World, place: Place) {
-        if self.all_sound_but(world, place)
+    fn return_disk(&mut self, world: &mut World, place: Place) -> bool {
+        let has_returned = self.all_sound_but(world, place)
             && !world.is_needed_founder(place)
-            && world.machines[place].return_disk()
-        {
+            && world.machines[place].return_disk();
+        if has_returned {
             tracing::info!(node = place + 1, "the earlier disk is back");
             self.lost_disk = Some(place);
             self.in_ms(2000, Later::Start(place));
         }
+        has_returned
     }
 
     /// Kills the processes of the machines with damaged segments, once. Returns whether there are any.
@@ -508,9 +528,24 @@ impl Faults {
     }
 
     /// Runs `recover --force` for every topic that may need it, on every node.
-    pub(crate) fn force(&self, world: &World) {
+    fn force(&self, world: &World) {
+        world.witness.bypass_plans();
         for topic in world.topics_with_up_to(self.forced_up_to) {
             world.machines.iter().for_each(|machine| machine.force(&topic));
+        }
+    }
+
+    /// Other schedules must recover without an operator.
+    pub(crate) async fn follow_plan(&mut self, world: &mut World) {
+        if self.forced_up_to > 0 || self.operator.has_lost_machines() {
+            self.operator.act(world).await;
+        }
+    }
+
+    pub(crate) fn has_replaced_machines(&self) -> Result<(), String> {
+        match self.operator.has_lost_machines() {
+            true => Err("the plan has not removed the lost nodes".to_owned()),
+            false => Ok(()),
         }
     }
 

@@ -39,6 +39,7 @@ use super::process::{Delays, Process};
 use super::sizes::Sizes;
 use super::witness::{self, Witness, WitnessOf};
 use crate::job_faults::JobFaults;
+use crate::operator::AdminSocket;
 use crate::process::Sickness;
 use crate::store::Store;
 
@@ -775,14 +776,10 @@ impl Machine {
         });
     }
 
-    /// Sends a request of `helix-server cluster recover` to the running process.
-    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
-    pub(crate) async fn ask_cluster(&self, request: serde_json::Value) -> Result<serde_json::Value, String> {
-        let (running, handler) =
-            self.running.as_ref().zip(self.hardware.cluster.lock().clone()).expect("it runs");
-        let (reply, response) = tokio::sync::oneshot::channel();
-        running.process.spawn(async move { drop(reply.send(handler(request.to_string().into()).await)) });
-        Ok(serde_json::from_str(&response.await.expect("it keeps running")?).expect("JSON"))
+    /// What `helix-server cluster recover` reaches, if the process runs.
+    pub(crate) fn admin_socket(&self) -> Option<AdminSocket> {
+        let process = Arc::clone(&self.running.as_ref()?.process);
+        Some(AdminSocket { process, handler: self.hardware.cluster.lock().clone()? })
     }
 
     fn end(&mut self, crash: Crash) {

@@ -5,6 +5,7 @@
 //! `HELIX_SEEDS=A..B` selects the seeds and `HELIX_STEPS` the length of each schedule.
 
 mod clients;
+mod coverage;
 mod creation;
 mod crowd;
 mod explore;
@@ -13,6 +14,7 @@ mod fleet;
 mod job_faults;
 mod machine;
 mod network;
+mod operator;
 mod plan;
 mod process;
 mod promise;
@@ -55,6 +57,7 @@ fn schedules_break_no_promise() {
         explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
     if is_standard {
         summary.seen.add(&explore(fleet::DIR_SEEDS.start..fleet::DIR_SEEDS.start + 16).seen);
+        summary.seen.add(&explore(plan::RECOVERY_SEEDS.start..plan::RECOVERY_SEEDS.start + 8).seen);
     }
     let missing = summary.seen.missing();
     assert!(

@@ -35,6 +35,9 @@ pub(crate) struct FewReplicas {
 /// All of these seeds have topics that continue on one of two replicas. Of the others, a sixth has.
 const PAIR_SEEDS: std::ops::Range<u64> = 1_000_000_000..2_000_000_000;
 
+/// In these seeds, half of the faults are left out, and machines are lost for good in the end.
+pub(crate) const RECOVERY_SEEDS: std::ops::Range<u64> = 3_000_000_000..4_000_000_000;
+
 /// The topics with `helix.isr.shrink.enable`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shrinking {
@@ -125,6 +128,9 @@ pub(crate) struct Plan {
     pub(crate) partitions: i32,
     pub(crate) few_replicas: Option<FewReplicas>,
     pub(crate) shrinking: Shrinking,
+    /// During the faults, the operator runs `recover --force` and ignores the plan.
+    pub(crate) forces_by_hand: bool,
+    pub(crate) loses_machines: bool,
     pub(crate) producers: Vec<Habits>,
     pub(crate) conditions: LinkConditions,
     /// Mean pause between two faults, in ms.
@@ -211,7 +217,10 @@ impl Plan {
             harsh,
             may_lose: harsh && !synced,
             shrinking,
-            faults: faults::weights(focus, has_few, shrinking),
+            forces_by_hand: seed % 5 == 2,
+            // The simulated nodes have no TLS, so a secured cluster could get no new ones.
+            loses_machines: RECOVERY_SEEDS.contains(&seed) && !acls,
+            faults: swarm(seed, focus, faults::weights(focus, has_few, shrinking)),
             few_replicas: has_few
                 .then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 }),
             partitions: random.random_range(1..=3),
@@ -261,6 +270,15 @@ impl Plan {
             may_shrink,
         }
     }
+}
+
+/// Faults that would undo each other's states get further when some are left out.
+fn swarm(seed: u64, focus: Fault, mut faults: Vec<(Fault, u32)>) -> Vec<(Fault, u32)> {
+    if RECOVERY_SEEDS.contains(&seed) {
+        let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
+        faults.retain(|(fault, _)| random.random() || *fault == focus);
+    }
+    faults
 }
 
 fn consumer_groups(random: &mut SmallRng) -> Vec<usize> {

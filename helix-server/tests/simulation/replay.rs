@@ -29,6 +29,7 @@ pub(crate) fn replay(seed: u64, steps: u64) -> Outcome {
         .with_timer(SimulatedTime)
         .init();
     let outcome = explore::run(seed, steps);
-    eprintln!("{outcome:#?}\nfingerprint {:016x}", outcome.fingerprint);
+    let shown = Outcome { coverage: Default::default(), ..outcome.clone() };
+    eprintln!("{shown:#?}\nfingerprint {:016x}", outcome.fingerprint);
     outcome
 }

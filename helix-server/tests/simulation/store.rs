@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use helix_raft::GroupId;
 use object_store::memory::InMemory;
 use object_store::path::Path as Name;
 use object_store::{
@@ -61,6 +62,12 @@ fn failure(why: &str) -> Error {
 
 fn is_segment(name: &Name) -> bool {
     name.as_ref().contains("/segments/")
+}
+
+/// The group of a segment, and the offset after it.
+fn segment_of(name: &Name) -> Option<(GroupId, u64)> {
+    let (group, file) = name.as_ref().split_once("/segments/")?.1.split_once('/')?;
+    Some((GroupId(group.parse().ok()?), file.split_once('-')?.0.parse().ok()?))
 }
 
 impl Store {
@@ -140,6 +147,9 @@ impl Store {
 impl ObjectStore for Store {
     async fn put_opts(&self, name: &Name, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         let delay = self.mood.lock().delay.take_if(|_| is_segment(name));
+        if let Some((group, end)) = segment_of(name) {
+            self.witness.note_upload(group, end);
+        }
         let (objects, name) = (Arc::clone(self.seen()), name.clone());
         self.clone()
             .change(async move {

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::clients::call::Nodes;
 use crate::clients::ledger::{Ledger, Partition, TEMPORARY};
 use crate::clients::{access, admin, damaged, keyed, outputs, producer};
+use crate::coverage::Coverage;
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
@@ -44,6 +45,8 @@ pub(crate) struct World {
     stranger: Option<Machine>,
     /// With the directories that were added and lost since.
     pub(crate) plan: Plan,
+    pub(crate) coverage: Coverage,
+    pub(crate) has_lost_machines: bool,
 }
 
 /// The result of a schedule.
@@ -54,6 +57,7 @@ pub(crate) struct Outcome {
     pub(crate) acknowledged: u64,
     pub(crate) simulated: Duration,
     pub(crate) seen: Seen,
+    pub(crate) coverage: Coverage,
     /// A hash of all events: equal if a seed runs twice.
     pub(crate) fingerprint: u64,
 }
@@ -97,6 +101,8 @@ impl World {
             is_closed: plan.extras.acls,
             stranger: None,
             plan: plan.clone(),
+            coverage: Coverage::of(plan),
+            has_lost_machines: false,
         }
     }
 
@@ -122,6 +128,7 @@ impl World {
     pub(crate) fn harm_dir(&mut self, place: Place, number: usize, fault: DirFault) {
         tracing::info!(?fault, node = place + 1, number, "injecting a fault of a directory");
         let id = self.machines[place].harm_dir(number, fault);
+        self.coverage.note_dir_fault(fault);
         if fault == DirFault::Lost {
             self.plan.fleet.lost_dirs.push(id);
             self.witness.keep_former_logs(place);
@@ -334,6 +341,7 @@ pub(crate) async fn run(mut plan: Plan) -> Outcome {
         acknowledged: ledger.count(),
         simulated: started.elapsed(),
         seen: world.witness.seen(),
+        coverage: world.coverage.clone(),
         fingerprint: world.witness.fingerprint(),
     }
 }
@@ -367,6 +375,9 @@ async fn run_phases(
     while world.steps() < steps && world.witness.verdict().is_none() {
         faults.next(world).await;
     }
+    if plan.loses_machines {
+        faults.lose_machines(world);
+    }
     world.store.mood.lock().is_faulty = false;
     world.store.mood.lock().is_mounted = true;
     faults.heal(world).await;
@@ -386,6 +397,7 @@ async fn run_phases(
 /// Begins the lasting sickness, if the plan has one, and demands progress while it is the only fault.
 async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Option<Visitors>, String> {
     let Some((place, sickness)) = plan.sickness else { return Ok(None) };
+    world.coverage.note_sickness(sickness);
     world.network.set_conditions(LinkConditions { delay_ms: 2, ..LinkConditions::default() });
     let arrival =
         tokio::time::timeout(RECOVERY_TIMEOUT, Visitors::arrive(world, ledger, plan.few_replicas.is_none()));
@@ -413,19 +425,6 @@ async fn prepare_object_deletion(world: &World, ledger: &Ledger) {
     };
     // The feature level may be too low.
     let _is_late = tokio::time::timeout(FORCE_INTERVAL, preparing).await;
-}
-
-/// A forced recovery refuses a partition whose objects have no description yet.
-async fn give_up_history(world: &World) {
-    let few = world.topics_with_up_to(2);
-    for topic in SMALL_TOPICS.map(|it| it.0).into_iter().filter(|it| few.iter().any(|name| name == it)) {
-        let change = admin::configure(
-            &world.nodes,
-            Some(topic),
-            &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")],
-        );
-        let _is_repeated = tokio::time::timeout(FORCE_INTERVAL, change).await;
-    }
 }
 
 async fn empty_store(world: &mut World, faults: &mut Faults) {
@@ -488,9 +487,6 @@ async fn settle(
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
-            if Instant::now() + RECOVERY_TIMEOUT / 2 >= deadline {
-                give_up_history(world).await;
-            }
             if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline
                 && dropping.iter().all(tokio::task::JoinHandle::is_finished)
             {
@@ -498,7 +494,7 @@ async fn settle(
                 dropping =
                     topics.map(|topic| tokio::spawn(damaged::drop_all(world.nodes.clone(), topic))).collect();
             }
-            faults.force(world);
+            faults.follow_plan(world).await;
             force_at += FORCE_INTERVAL;
         }
         faults.reap(world).await;
@@ -512,6 +508,7 @@ async fn settle(
         world.retire_removed();
         let is_whole = clients
             .unfinished(ledger)
+            .and_then(|()| faults.has_replaced_machines())
             .and_then(|()| world.is_still())
             .and_then(|()| world.witness.agreement())
             .and_then(|()| world.has_members(1))

@@ -48,6 +48,10 @@ impl Node {
         (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }
 
+    pub(crate) async fn can_stop(&self) -> Option<String> {
+        Some(get(TcpStream::connect(&self.http).await.ok()?, "/health/can-stop").await?.body)
+    }
+
     pub(crate) async fn is_ready(&self) -> Option<bool> {
         Some(get(TcpStream::connect(&self.http).await.ok()?, "/health/ready").await?.status == 200)
     }

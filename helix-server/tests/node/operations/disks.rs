@@ -122,3 +122,12 @@ async fn a_new_cluster_of_three_nodes_gives_topics_three_replicas_unless_it_is_t
         assert_eq!(created.await, replicas);
     }
 }
+
+#[tokio::test]
+async fn can_stop_gives_the_advice_of_the_plan() {
+    let mut cluster = Cluster::start(&[NODE; 3]).await;
+    cluster.kill(1);
+    cluster.kill(2);
+    let advice = "Start node 2, or repair its network. The metadata waits for it.";
+    until(advice, async || cluster.nodes[0].can_stop().await.filter(|it| it.contains(advice))).await;
+}

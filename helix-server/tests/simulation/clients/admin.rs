@@ -211,11 +211,7 @@ pub(crate) async fn delete_records(
 }
 
 /// Sets configurations of a topic, or of all brokers. Returns once a node has confirmed that.
-pub(crate) async fn configure(
-    nodes: &Nodes,
-    topic: Option<&'static str>,
-    configs: &[(&'static str, &'static str)],
-) {
+pub(crate) async fn configure(nodes: &Nodes, topic: Option<&str>, configs: &[(&'static str, &'static str)]) {
     configure_resource(
         nodes,
         if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE },
@@ -228,7 +224,7 @@ pub(crate) async fn configure(
 pub(crate) async fn configure_resource(
     nodes: &Nodes,
     kind: i8,
-    name: &'static str,
+    name: &str,
     configs: &[(&'static str, &'static str)],
 ) {
     let config = |&(name, value): &(&'static str, &'static str)| {
@@ -236,7 +232,7 @@ pub(crate) async fn configure_resource(
     };
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
-        .with_resource_name(name.into())
+        .with_resource_name(name.to_owned().into())
         .with_configs(configs.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     loop {

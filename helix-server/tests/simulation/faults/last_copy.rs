@@ -19,16 +19,18 @@ const MAX_DAMAGED: usize = 2;
 
 impl Faults {
     /// Clocks are left out: two wrong ones are the majority, and so decide what time it is.
-    pub(super) fn sicken(&mut self, world: &mut World, place: Place) {
+    pub(super) fn sicken(&mut self, world: &mut World, place: Place) -> bool {
         let of_disks_and_links = Vec::from_iter(
             Sickness::ALL
                 .into_iter()
                 .filter(|it| !matches!(it, Sickness::YearsAhead | Sickness::YearsBehind)),
         );
         let sickness = *of_disks_and_links.choose(&mut self.random).expect("there are some");
-        if self.infect(world, place, sickness) {
+        let is_sick = self.infect(world, place, sickness);
+        if is_sick {
             self.in_ms(12_000, Later::Cure(place));
         }
+        is_sick
     }
 
     /// A start distrusts an unreadable disk, as after a power loss.
@@ -38,13 +40,14 @@ impl Faults {
         if is_possible {
             tracing::info!(node = place + 1, ?sickness, "a node falls sick");
             world.machines[place].set_sickness(Some(sickness));
+            world.coverage.note_sickness(sickness);
         }
         is_possible
     }
 
-    pub(super) async fn leave_unreadable_survivor(&mut self, world: &mut World, place: Place) {
+    pub(super) async fn leave_unreadable_survivor(&mut self, world: &mut World, place: Place) -> bool {
         if !self.infect(world, place, Sickness::UnreadableDisk) {
-            return;
+            return false;
         }
         self.pass_ms(world, NOTICED_MS).await;
         let other = self.other(world, place);
@@ -56,15 +59,15 @@ impl Faults {
         self.pass_ms(world, NOTICED_MS).await;
         self.in_ms(2000, Later::Start(other));
         self.in_ms(4000, Later::Cure(place));
+        true
     }
 
-    pub(super) async fn leave_corrupt_survivor(&mut self, world: &mut World, stopped: Place) {
+    pub(super) async fn leave_corrupt_survivor(&mut self, world: &mut World, stopped: Place) -> bool {
         world.machines[stopped].kill_process();
         self.pass_ms(world, NOTICED_MS).await;
-        if let Some((place, bytes)) = world.witness.recent_record(stopped, &mut self.random)
-            && world.machines[place].is_well()
-            && self.may_damage(world, place)
-        {
+        let recent = world.witness.recent_record(stopped, &mut self.random);
+        let victim = recent.filter(|(it, _)| world.machines[*it].is_well() && self.may_damage(world, *it));
+        if let Some((place, bytes)) = victim.clone() {
             tracing::info!(node = place + 1, "a recent record is corrupt");
             world.machines[place].kill_process();
             match self.random.random_range(0..4) {
@@ -76,6 +79,7 @@ impl Faults {
             self.pass_ms(world, UNREPAIRED_MS).await;
         }
         self.in_ms(2000, Later::Start(stopped));
+        victim.is_some()
     }
 
     /// A machine that has lost unsynced data needs the others. In schedules that may lose data anyway, a loss
@@ -90,12 +94,13 @@ impl Faults {
             && world.members().all(|other| other == place || !world.is_suspect(other))
     }
 
-    pub(super) fn damage(&mut self, world: &World, place: Place) {
-        if world.machines[place]
-            .damage_log(&mut self.random, self.synced && self.shrinking == Shrinking::None)
-        {
+    pub(super) fn damage(&mut self, world: &World, place: Place) -> bool {
+        let is_all_synced = self.synced && self.shrinking == Shrinking::None;
+        let is_damaged = world.machines[place].damage_log(&mut self.random, is_all_synced);
+        if is_damaged {
             self.note_damage(place);
         }
+        is_damaged
     }
 
     fn note_damage(&mut self, place: Place) {
@@ -112,6 +117,7 @@ impl Faults {
 
     /// The topics in which all copies of a record may be corrupt.
     pub(crate) fn topics_beyond_repair(&self, world: &World) -> Vec<String> {
-        world.topics_with_up_to([0, self.forced_up_to, usize::MAX][self.damaged.len()])
+        let last_copies = if world.has_lost_machines { usize::MAX } else { self.forced_up_to };
+        world.topics_with_up_to([0, last_copies, usize::MAX][self.damaged.len()])
     }
 }

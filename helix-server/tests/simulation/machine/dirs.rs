@@ -25,6 +25,18 @@ pub(crate) enum DirFault {
     Lost,
 }
 
+impl DirFault {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Unplugged,
+        Self::FailedSyncs,
+        Self::Hung,
+        Self::Remounted,
+        Self::Missing,
+        Self::Older,
+        Self::Lost,
+    ];
+}
+
 #[derive(Clone)]
 pub(crate) struct Dir {
     pub(super) mounted: Volume,

@@ -3,9 +3,11 @@
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::disks::starts;
 use super::moves::{move_to, settle};
-use super::{SETTLED, block_on, calm_plan, readable, start, write_values};
-use crate::plan::Plan;
+use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, write_values};
+use crate::clients::producer;
+use crate::plan::{Extras, Plan};
 use crate::world::World;
 
 const VALUES: [&str; 2] = ["an early value", "a late value"];
@@ -18,12 +20,17 @@ async fn cluster<const N: usize>(replicas: [i32; N]) -> World {
 }
 
 async fn plan(world: &World, lost: &[i32]) -> Value {
-    world.machines[0].ask_cluster(json!({ "plan": { "lost": lost } })).await.expect("a plan")
+    world.machines[0]
+        .admin_socket()
+        .expect("it runs")
+        .ask(json!({ "plan": { "lost": lost } }))
+        .await
+        .expect("a plan")
 }
 
 async fn round(world: &World, plan: &Value) -> Result<Value, String> {
     sleep(SETTLED).await;
-    world.machines[0].ask_cluster(json!({ "execute": { "plan": plan["id"] } })).await
+    world.machines[0].admin_socket().expect("it runs").ask(json!({ "execute": { "plan": plan["id"] } })).await
 }
 
 /// Follows plans to the end, and returns the last one.
@@ -142,6 +149,78 @@ fn nothing_is_reassigned_before_the_operator_has_seen_the_loss() {
         assert_eq!(round(&world, &early).await.unwrap()["unannounced"], 1);
         assert!(world.image().unwrap().moves().is_empty());
         world.machines[3..].iter_mut().for_each(|machine| machine.start());
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}
+
+#[test]
+fn the_plan_doubts_what_a_leader_has_stored_after_it_was_cut_off() {
+    block_on(async {
+        let mut world = cluster([1, 2, 3]).await;
+        let (survivor, node) = leader(&world).await;
+        let others = Vec::from_iter((0..5).filter(|place| *place != survivor));
+        for &other in &others {
+            world.network.cut(survivor, other);
+            world.network.cut(other, survivor);
+        }
+        assert_ne!(producer::write_plain(&node, &partition()).await, Some(0));
+        settle().await;
+        write_values(&world, &VALUES[1..]).await;
+        others.iter().for_each(|place| world.machines[*place].kill_process());
+        let socket = world.machines[survivor].admin_socket().unwrap();
+        let plan = socket.ask(json!({ "plan": { "lost": [] } })).await.unwrap();
+        let loss = &plan["partitions"][0]["loss"]["unknown"];
+        assert_eq!(loss["doubtful_from"], loss["from"].as_i64().unwrap() - 1, "{loss}");
+    });
+}
+
+#[test]
+fn the_plan_names_the_temporary_disk_that_has_the_only_replica() {
+    block_on(async {
+        let mut world = cluster([1]).await;
+        world.machines[1].lose_disk(true);
+        assert!(starts(&mut world, 1).await);
+        move_to(&world, [2]).await;
+        assert!(world.machines[1].return_disk());
+        assert!(starts(&mut world, 1).await);
+        settle().await;
+        assert_eq!(plan(&world, &[]).await["partitions"][0]["former_disks"], json!([2]));
+        assert!(world.machines[1].return_disk());
+        assert!(starts(&mut world, 1).await);
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}
+
+#[test]
+fn a_secured_node_without_tls_takes_steps_only_from_its_own_operator() {
+    block_on(async {
+        let mut world =
+            start(Plan { extras: Extras { acls: true, ..Extras::default() }, ..calm_plan(3, 0) }).await;
+        move_to(&world, [2]).await;
+        world.machines[1].lose_disk(false);
+        assert!(starts(&mut world, 1).await);
+        settle().await;
+        let shown = plan(&world, &[]).await;
+        assert_eq!(shown["closed_nodes"], json!([2]));
+        assert!(round(&world, &shown).await.unwrap()["remarks"].to_string().contains("takes no steps"));
+        settle().await;
+        assert_eq!(round(&world, &shown).await.unwrap()["offline"], 1);
+        let socket = world.machines[1].admin_socket().unwrap();
+        let own = socket.ask(json!({ "plan": { "lost": [] } })).await.unwrap();
+        socket.ask(json!({ "execute": { "plan": own["id"] } })).await.unwrap();
+        write_values(&world, &VALUES[1..]).await;
+    });
+}
+
+#[test]
+fn a_blank_disk_that_could_not_register_takes_part() {
+    block_on(async {
+        let mut world = cluster([1, 2, 3]).await;
+        kill(&mut world, &[3, 4, 5]);
+        world.machines[1].lose_disk(false);
+        world.machines[1].start();
+        settle().await;
+        recover(&world, &[3, 4, 5]).await;
         assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
     });
 }

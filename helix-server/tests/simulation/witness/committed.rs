@@ -90,9 +90,6 @@ impl Committed {
         if let (Some((first, _)), Some(counted)) = (lost.first(), self.counted.get_mut(&group)) {
             *counted = first.prev().min(*counted);
         }
-        if let Some(offset) = lost.iter().filter_map(|(_, logged)| logged.digest.base_offset()).min() {
-            self.note_loss(group, offset);
-        }
         lost
     }
 

@@ -8,8 +8,10 @@
 //! * a log that counts as sound but may lack entries, or the other way round;
 //! * a replica that gives up its log while its group needs it, or keeps it after it has moved away;
 //! * an unreadable replica that goes alone, or an entry that is given up while another replica has it;
+//! * a recovery that loses more than its plan has announced;
 //! * records on a disk that has come back after its group went on without it.
 
+mod announced;
 pub(crate) mod asked;
 mod brief;
 mod committed;
@@ -153,6 +155,7 @@ struct Inner {
     /// Discarded logs, which a failed directory may still have.
     replaced: Vec<((Place, GroupId), Replica)>,
     last_copies: last_copy::LastCopies,
+    announced: announced::Announced,
     seen: Seen,
 }
 
@@ -215,6 +218,7 @@ impl Witness {
             former: Vec::new(),
             replaced: Vec::new(),
             last_copies: Default::default(),
+            announced: Default::default(),
             seen: Seen::default(),
         };
         Arc::new(Self { asked: asked::Asked::default(), inner: Mutex::new(inner) })
@@ -872,7 +876,9 @@ impl Inner {
         // The same holds if directories of several nodes have failed, but everything was synced.
         let is_distrusted = self.promises.synced && !self.with_failed_dirs.is_empty();
         let is_damaged = self.is_majority_damaged(group);
+        let has_lost_machines = self.announced.has_lost_machines;
         if !self.promises.may_lose
+            && !has_lost_machines
             && !is_alone
             && !was_alone
             && !is_exchanging
@@ -885,6 +891,10 @@ impl Inner {
         let is_damaged_pair = self.promises.may_shrink && is_exchanging && self.seen.count(Path::Damage) > 0;
         let was_asked = |replica: &Replica| if forced { !replica.has_returned } else { !is_alone };
         for (index, logged) in self.committed.take_back(group, &winner.log) {
+            if let Some(offset) = logged.digest.base_offset() {
+                let first_lost = if forced { self.judge_loss(place, group, offset) } else { offset };
+                self.committed.note_loss(group, first_lost);
+            }
             let mut others = self.replicas.iter().filter(|((at, of), replica)| {
                 *of == group && was_asked(replica) && self.may_vote(*at, group)
             });
@@ -892,7 +902,7 @@ impl Inner {
                 |replica: &Replica| replica.log.holds(index, logged) && !self.is_left_behind(group, replica);
             let why_not = match others.find(|(_, replica)| holds(replica)) {
                 Some(((holder, _), _)) => format!("node {} holds", holder + 1),
-                None if is_damaged_pair || is_damaged => continue,
+                None if is_damaged_pair || is_damaged || has_lost_machines => continue,
                 None if self.promises.synced && !forced => "was synced".to_owned(),
                 None if self.promises.may_shrink
                     && !(self.promises.may_lose || forced || is_alone || was_alone) =>

@@ -24,6 +24,7 @@ paths! {
     UncleanRecovery,
     Takeover,
     ForcedTakeover,
+    AnnouncedLoss,
     ShrunkForStop,
     ShrunkByVote,
     DiskReturned,

@@ -17,11 +17,11 @@ impl World {
         (0..self.machines.len()).filter(|place| !self.machines[*place].is_spare)
     }
 
-    /// Starts a spare machine, if there is one.
-    pub(crate) fn join(&mut self) {
-        let Some(machine) = self.machines.iter_mut().find(|machine| machine.is_spare) else { return };
+    /// Starts a spare machine. Returns whether there is one that may join.
+    pub(crate) fn join(&mut self) -> bool {
+        let Some(machine) = self.machines.iter_mut().find(|machine| machine.is_spare) else { return false };
         if self.is_closed {
-            return;
+            return false;
         }
         // The founders that its list names may have left.
         if self.witness.seen().count(Path::NodeRemoved) > 0 || self.nodes.calls().is_multiple_of(2) {
@@ -31,6 +31,7 @@ impl World {
         machine.power_up();
         machine.start();
         self.witness.reach(Path::NodeAdded);
+        true
     }
 
     pub(crate) fn lose_disk(&mut self, place: Place, may_return: bool) {
@@ -80,6 +81,10 @@ impl World {
 
     /// Checks that no partition has fewer replicas than were asked for.
     pub(super) fn has_asked_replicas(&self) -> Result<(), String> {
+        if self.has_lost_machines {
+            // The plan has announced fewer replicas.
+            return Ok(());
+        }
         let image = self.image()?;
         // Internal topics and that of the registry shrink with the cluster.
         for topic in image.topics().filter(|topic| !topic.name.starts_with('_')) {

@@ -1,0 +1,64 @@
+//! Checks that a recovery loses only what its plan has announced.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use helix_raft::GroupId;
+
+use super::{Inner, Path, Place, Witness};
+
+#[derive(Default)]
+pub(super) struct Announced {
+    /// The offsets that the operator has agreed to lose.
+    losses: BTreeMap<GroupId, Vec<Range<u64>>>,
+    /// The offset after each group's last upload.
+    uploaded: BTreeMap<GroupId, u64>,
+    /// The operator has used a command that announces nothing.
+    is_bypassed: bool,
+    /// A majority of any group may be gone.
+    pub(super) has_lost_machines: bool,
+}
+
+impl Witness {
+    pub(crate) fn announce_loss(&self, group: GroupId, offsets: Vec<Range<u64>>) {
+        self.inner.lock().announced.losses.entry(group).or_default().extend(offsets);
+    }
+
+    pub(crate) fn note_upload(&self, group: GroupId, end: u64) {
+        let inner = &mut *self.inner.lock();
+        let known = inner.announced.uploaded.entry(group).or_default();
+        *known = end.max(*known);
+    }
+
+    pub(crate) fn bypass_plans(&self) {
+        self.inner.lock().announced.is_bypassed = true;
+    }
+
+    pub(crate) fn note_lost_machines(&self) {
+        self.inner.lock().announced.has_lost_machines = true;
+    }
+}
+
+impl Inner {
+    /// A forced replica lacks the committed entry with this first offset. Returns from which offset on clients
+    /// may miss records because of that.
+    pub(super) fn judge_loss(&mut self, place: Place, group: GroupId, offset: u64) -> u64 {
+        let Announced { losses, uploaded, is_bypassed, .. } = &self.announced;
+        let announced = losses.get(&group).map_or(&[][..], Vec::as_slice);
+        let history_end = announced.iter().map(|it| it.start).min();
+        let history_end = history_end.filter(|end| uploaded.get(&group).is_some_and(|it| it >= end));
+        if announced.iter().any(|it| it.contains(&offset)) {
+            self.seen.reach(Path::AnnouncedLoss);
+        } else if *is_bypassed || self.deleted.contains(&group) {
+            return offset;
+        } else if let Some(end) = history_end.filter(|end| offset < *end) {
+            return end;
+        } else {
+            let node = place + 1;
+            self.report_violation(format!(
+                "node {node}, group {group}: it loses offset {offset}, but the plans announced {announced:?}"
+            ));
+        }
+        offset
+    }
+}
