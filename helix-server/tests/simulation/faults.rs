@@ -529,7 +529,6 @@ impl Faults {
 
     /// Runs `recover --force` for every topic that may need it, on every node.
     fn force(&self, world: &World) {
-        world.witness.bypass_plans();
         for topic in world.topics_with_up_to(self.forced_up_to) {
             world.machines.iter().for_each(|machine| machine.force(&topic));
         }

@@ -768,6 +768,7 @@ impl Machine {
         let (Some(running), Some(recovery)) = (&self.running, self.hardware.recovery.lock().clone()) else {
             return;
         };
+        self.witness.bypass_plans();
         let groups = Selection::Topic { name: topic.to_owned(), partition: None };
         let node = self.place() + 1;
         running.process.spawn(async move {
