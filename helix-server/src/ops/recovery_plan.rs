@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::ops::Range;
 
-use helix_raft::GroupId;
+use helix_raft::{GroupId, planted};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
@@ -156,6 +156,11 @@ impl Plan {
     /// The metadata comes first.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &GroupPlan> {
         self.metadata.iter().chain(&self.partitions)
+    }
+
+    /// Those whose loss a confirmation accepts. For the others, the operator still expects a step to help.
+    pub(crate) fn ready_groups(&self) -> impl Iterator<Item = &GroupPlan> {
+        self.groups().filter(|it| it.steps.is_empty() || planted("waiting-loss-accepted"))
     }
 
     /// The steps that lose nothing, each with the number of groups that wait for it.

@@ -27,15 +27,18 @@ const MAX_REFUSALS: usize = 5;
 pub(super) struct Execution {
     pub(super) plan_id: u64,
     lost: BTreeSet<NodeId>,
-    accepted: BTreeMap<GroupId, Loss>,
+    shown: BTreeMap<GroupId, Loss>,
+    /// The groups whose shown loss the confirmation has named.
+    confirmed: BTreeSet<GroupId>,
     /// The choice for each group, and when it may be forced next.
     due: BTreeMap<GroupId, (Choice, Instant)>,
 }
 
 impl Execution {
     pub(super) fn of(plan: &Plan) -> Self {
-        let accepted = plan.groups().map(|it| (it.group, it.loss.clone())).collect();
-        Self { plan_id: plan.id, lost: plan.lost.clone(), accepted, due: BTreeMap::new() }
+        let shown = plan.groups().map(|it| (it.group, it.loss.clone())).collect();
+        let confirmed = plan.ready_groups().map(|it| it.group).collect();
+        Self { plan_id: plan.id, lost: plan.lost.clone(), shown, confirmed, due: BTreeMap::new() }
     }
 
     pub(super) async fn round(&mut self, broker: &Broker) -> Result<Progress, String> {
@@ -52,7 +55,7 @@ impl Execution {
             Some(metadata) => std::slice::from_ref(metadata),
             None => {
                 // The plan may have come from older metadata, so the operator may yet refuse.
-                if plan.partitions.iter().all(|it| self.is_accepted(it)) {
+                if plan.partitions.iter().all(|it| self.was_shown(it)) {
                     progress.remarks.extend(lost_nodes::replace(broker, &plan.lost).await.err());
                 }
                 &plan.partitions
@@ -78,10 +81,12 @@ impl Execution {
         }
     }
 
-    /// An election needs no consent, because it happens without an operator.
+    fn was_shown(&self, group: &GroupPlan) -> bool {
+        !needs_consent(group) || self.shown.get(&group.group).is_some_and(|loss| loss.covers(&group.loss))
+    }
+
     fn is_accepted(&self, group: &GroupPlan) -> bool {
-        matches!(group.choice, Choice::Election(_))
-            || self.accepted.get(&group.group).unwrap_or(&Loss::None).covers(&group.loss)
+        !needs_consent(group) || (self.confirmed.contains(&group.group) && self.was_shown(group))
     }
 
     /// Returns the first refusals.
@@ -134,6 +139,11 @@ impl Execution {
         }
         by_node
     }
+}
+
+/// An election happens without an operator too.
+fn needs_consent(group: &GroupPlan) -> bool {
+    group.loss != Loss::None && !matches!(group.choice, Choice::Election(_))
 }
 
 const fn needs_operator(state: CopyState) -> bool {

@@ -224,3 +224,22 @@ fn a_blank_disk_that_could_not_register_takes_part() {
         assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
     });
 }
+
+#[test]
+fn a_partition_that_waited_for_a_node_loses_nothing_without_a_new_confirmation() {
+    block_on(async {
+        let mut world = cluster([2]).await;
+        world.machines[1].lose_disk(true);
+        settle().await;
+        let waiting = plan(&world, &[]).await;
+        assert_eq!(waiting["partitions"][0]["steps"], json!([{ "start_node": 2 }]));
+        assert!(starts(&mut world, 1).await);
+        for _ in 0..15 {
+            round(&world, &waiting).await.unwrap();
+        }
+        assert_eq!(round(&world, &waiting).await.unwrap()["unannounced"], 1);
+        assert!(world.machines[1].return_disk());
+        world.machines[1].start();
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}

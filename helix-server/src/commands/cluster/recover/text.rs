@@ -99,10 +99,8 @@ pub(super) fn next_command(plan: &Plan) -> String {
 }
 
 pub(super) fn confirmation(plan: &Plan) -> String {
-    let is_ready = |it: &&GroupPlan| {
-        !it.steps.iter().any(|step| matches!(step, Step::StartNode(_) | Step::RepairDirectory(_)))
-    };
-    let losing = Vec::from_iter(plan.partitions.iter().filter(is_ready).filter(|it| it.loss != Loss::None));
+    let is_losing = |it: &&GroupPlan| !it.topic.is_empty() && it.loss != Loss::None;
+    let losing = Vec::from_iter(plan.ready_groups().filter(is_losing));
     let empty = losing.iter().filter(|it| matches!(it.choice, Choice::Empty(_))).count();
     let mut text = match losing.len() {
         0 if plan.metadata.is_some() => "The loss of records is not known yet.".to_owned(),
