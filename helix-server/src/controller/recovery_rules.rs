@@ -78,6 +78,8 @@ pub(crate) struct Facts {
     pub(crate) holders: Vec<Holder>,
     pub(crate) stored: Stored,
     pub(crate) last_takeover: Option<Takeover>,
+    /// The group moves, and has two replicas before or afterwards.
+    pub(crate) is_moving_pair: bool,
     /// One of two replicas may have continued alone, with a vote that the metadata no longer knows.
     pub(crate) may_have_shrunk: bool,
 }
@@ -169,7 +171,7 @@ impl Facts {
     }
 
     fn is_pair(&self) -> bool {
-        self.holders.len() == 2
+        self.holders.len() == 2 || self.is_moving_pair
     }
 
     /// A corrupt replica is out of service, and may have more than all others.

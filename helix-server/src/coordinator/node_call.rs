@@ -100,6 +100,8 @@ pub(crate) enum NodeCall {
     Force(Vec<GroupId>, BTreeSet<NodeId>, Returns<Result<Vec<(GroupId, Forced)>, String>>),
     /// Asks for the node's files of a bug report.
     BugReport(Returns<BTreeMap<String, String>>),
+    /// Lets the damaged replicas of these groups vote in forced elections. It may be repeated.
+    AllowVotes(Vec<GroupId>, Returns<Result<(), String>>),
 }
 
 /// What a node asks another one for the console.
@@ -150,6 +152,7 @@ impl NodeCall {
             | Self::HasCommitted(..)
             | Self::Survey(_)
             | Self::Force(..)
+            | Self::AllowVotes(..)
             | Self::BugReport(_) => Protocol::RECOVERY,
         }
     }
@@ -285,6 +288,10 @@ impl<'a> Callee<'a> {
         limit: Duration,
     ) -> Option<Result<Vec<(GroupId, Forced)>, String>> {
         Self { timeout: limit, ..self }.ask(|it| NodeCall::Force(groups, lost, it)).await
+    }
+
+    pub(crate) async fn allow_votes(self, groups: Vec<GroupId>) -> Option<Result<(), String>> {
+        self.ask(|it| NodeCall::AllowVotes(groups, it)).await
     }
 
     pub(crate) async fn bug_report(self, limit: Duration) -> Option<BTreeMap<String, String>> {

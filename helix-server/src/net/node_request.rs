@@ -13,7 +13,7 @@ use crate::coordinator::transactions::call::Origin;
 use crate::coordinator::{lag, share};
 use crate::ids::NodeId;
 use crate::monitor::{bug_report, open_transactions, reports, unread};
-use crate::recovery::survey;
+use crate::recovery::{self, survey};
 use crate::versioned;
 
 /// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own
@@ -90,6 +90,9 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             NodeCall::Survey(returns) => returns.encode(&survey::of_this_node(&services.broker).await),
             NodeCall::Force(groups, lost, returns) => {
                 returns.encode(&services.recovery.force_for_peer(&services.broker, groups, lost).await)
+            }
+            NodeCall::AllowVotes(groups, returns) => {
+                returns.encode(&recovery::allow_votes_for_peer(&services.broker, &groups))
             }
             NodeCall::BugReport(returns) => returns.encode(&bug_report::of_this_node(services).await),
             NodeCall::Outages(returns) => returns.encode(&services.broker.liveness().outages()),

@@ -234,6 +234,15 @@ impl GroupPlan {
         }
     }
 
+    /// The nodes whose damaged replicas may have to vote for the chosen one.
+    pub(crate) fn recovering_voters(&self) -> impl Iterator<Item = NodeId> {
+        let is_needed = |it: &&Copy| {
+            it.state == CopyState::Recovering
+                && matches!(self.choice, Choice::Replica(node) if it.node != Some(node))
+        };
+        self.copies.iter().filter(is_needed).filter_map(|it| it.node)
+    }
+
     pub(crate) fn describe_copies(&self) -> String {
         Vec::from_iter(self.copies.iter().map(ToString::to_string)).join("; ")
     }

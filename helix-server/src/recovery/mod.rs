@@ -21,6 +21,7 @@ use crate::broker::Broker;
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::ops::force_election::Forced;
 use crate::ops::recovery_plan::Plan;
+use crate::shard::mailbox::PairMessage;
 
 /// Any number of consoles and health checks cost the nodes one survey in this time.
 const SHOWN_FOR: Duration = Duration::from_secs(5);
@@ -38,20 +39,13 @@ pub(crate) struct RecoveryPlans {
 }
 
 impl RecoveryPlans {
-    /// A secured cluster refuses this without TLS between its nodes, because the caller is then unknown.
     pub(crate) async fn force_for_peer(
         &self,
         broker: &Broker,
         groups: Vec<GroupId>,
         lost: BTreeSet<NodeId>,
     ) -> Result<Vec<(GroupId, Forced)>, String> {
-        if broker.live_config().started().refuses_new_nodes() {
-            return Err(
-                "it takes no steps from other nodes, because the cluster is secured and they have no TLS. \
-                        Run this command on that node too"
-                    .to_owned(),
-            );
-        }
+        check_peer(broker)?;
         self.force.get().ok_or("it is still starting")?(groups, lost).await
     }
 
@@ -68,6 +62,26 @@ impl RecoveryPlans {
         *shown = Some((Instant::now(), Arc::clone(&plan)));
         plan
     }
+}
+
+pub(crate) fn allow_votes(broker: &Broker, groups: &[GroupId]) {
+    broker.parts.shards.tell_pairs(|| PairMessage::AllowVotes(groups.to_vec()));
+}
+
+pub(crate) fn allow_votes_for_peer(broker: &Broker, groups: &[GroupId]) -> Result<(), String> {
+    check_peer(broker).map(|()| allow_votes(broker, groups))
+}
+
+/// Without TLS between the nodes of a secured cluster, the caller is unknown.
+fn check_peer(broker: &Broker) -> Result<(), String> {
+    if broker.live_config().started().refuses_new_nodes() {
+        return Err(
+            "it takes no steps from other nodes, because the cluster is secured and they have no TLS. Run \
+                    this command on that node too"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 fn has_offline_groups(broker: &Broker) -> bool {

@@ -75,6 +75,8 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
                 .collect(),
             stored: histories.remove(&partition.group).unwrap_or_default(),
             last_takeover: image.takeovers().of(partition.group),
+            is_moving_pair: image.moves().of(partition.group).is_some()
+                && image.expected_in_sync(partition) == 2,
             may_have_shrunk: topic.shrinks_isr()
                 && (metadata.is_some() || image.arbiter().suspended().contains(&partition.group)),
         };
@@ -90,7 +92,7 @@ fn closed_nodes(broker: &Broker, plan: &Plan) -> BTreeSet<NodeId> {
     let is_closed =
         |node: &NodeId| *node != broker.node() && broker.live_config().started().refuses_new_nodes();
     let forced = plan.groups().filter(|it| !matches!(it.choice, Choice::Election(_)));
-    forced.filter_map(|it| it.choice.node()).filter(is_closed).collect()
+    forced.flat_map(|it| it.recovering_voters().chain(it.choice.node())).filter(is_closed).collect()
 }
 
 fn group_plan(topic: &str, partition: i32, group: GroupId, facts: &Facts) -> GroupPlan {

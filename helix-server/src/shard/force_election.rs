@@ -60,12 +60,17 @@ impl Shard {
 
     fn force_election(&mut self, group: GroupId) -> Forced {
         warn!(%group, "an operator forces an election: entries that only missing replicas have are lost");
-        if self.context.damaged.contains(group) {
-            self.limit_damage(group);
-        }
+        self.allow_vote(group);
         match self.raft.force_recover(group) {
             Ok(()) => Forced::Begun,
             Err(refused) => Forced::Refused(refused.to_string()),
+        }
+    }
+
+    /// Without an operator, a damaged one of two replicas gives no vote.
+    pub(super) fn allow_vote(&mut self, group: GroupId) {
+        if self.replicas.contains(group) && self.context.damaged.contains(group) {
+            self.limit_damage(group);
         }
     }
 

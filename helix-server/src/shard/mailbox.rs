@@ -198,6 +198,8 @@ pub(crate) enum PairMessage {
     ListRequests(oneshot::Sender<Vec<VoteRequest>>),
     /// The image has the answers.
     Voted,
+    /// An operator continues these groups on other nodes, which need the votes of the damaged replicas here.
+    AllowVotes(Vec<GroupId>),
 }
 
 /// Directories are named by their numbers.

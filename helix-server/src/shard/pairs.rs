@@ -19,6 +19,7 @@ impl Shard {
             // The caller may have given up.
             PairMessage::ListRequests(reply) => drop(reply.send(self.vote_requests())),
             PairMessage::Voted => self.use_votes(),
+            PairMessage::AllowVotes(groups) => groups.into_iter().for_each(|it| self.allow_vote(it)),
         }
     }
 

@@ -115,3 +115,9 @@ fn a_former_disk_is_named_if_it_may_have_the_records() {
     assert_eq!(returned.former_disks(), [NodeId(1)]);
     assert_eq!(facts("r1:5 e").former_disks(), [NodeId(2)]);
 }
+
+#[test]
+fn a_damaged_pair_needs_the_operator_also_while_it_moves() {
+    let facts = Facts { is_moving_pair: true, ..facts("r1:0 s1:2 r1:1") };
+    assert_eq!(decided(&facts), "0 step(s); node 2 continues; unknown from 2 on");
+}

@@ -77,4 +77,5 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(NodeCall::Survey), [1, 23]);
     assert_eq!(bytes(|it| NodeCall::Force(vec![GROUP], [NodeId(3)].into(), it)), [1, 24, 1, 7, 1, 6]);
     assert_eq!(bytes(NodeCall::BugReport), [1, 25]);
+    assert_eq!(bytes(|it| NodeCall::AllowVotes(vec![GROUP], it)), [1, 26, 1, 7]);
 }

@@ -16,6 +16,7 @@ use crate::ids::NodeId;
 use crate::node::force_election;
 use crate::ops::force_election::Forced;
 use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Progress};
+use crate::recovery;
 use crate::recovery::plan::{self, Patience};
 
 /// The time that a group gets to elect its leader, by itself or after a step.
@@ -91,7 +92,9 @@ impl Execution {
 
     /// Returns the first refusals.
     async fn force(&mut self, broker: &Broker, groups: &[GroupPlan]) -> Vec<String> {
-        let by_node = self.due_by_node(groups);
+        let due = self.take_due(groups);
+        let mut refusals = allow_votes(broker, &due).await;
+        let by_node = by_node(due.iter().filter_map(|it| Some((it.choice.node()?, it.group))));
         let force = async |(node, groups): (NodeId, Vec<GroupId>)| {
             warn!(%node, groups = groups.len(), lost = ?self.lost, "an operator recovers the cluster");
             let outcome = match node == broker.node() {
@@ -103,7 +106,7 @@ impl Execution {
             (node, outcome.unwrap_or_else(|| Err("it has not responded".to_owned())))
         };
         let outcomes = join_all(Vec::from_iter(by_node.into_iter().map(force))).await;
-        let (mut refusals, names) = (Vec::new(), BTreeMap::from_iter(groups.iter().map(|it| (it.group, it))));
+        let names = BTreeMap::from_iter(due.iter().map(|it| (it.group, it)));
         for (node, outcome) in outcomes {
             refusals.extend(outcome.as_ref().err().map(|reason| format!("node {node}: {reason}")));
             for (group, forced) in outcome.unwrap_or_default() {
@@ -116,8 +119,9 @@ impl Execution {
         refusals
     }
 
-    fn due_by_node(&mut self, groups: &[GroupPlan]) -> BTreeMap<NodeId, Vec<GroupId>> {
-        let (mut by_node, now) = (BTreeMap::<NodeId, Vec<GroupId>>::new(), Instant::now());
+    /// The groups to force in this round.
+    fn take_due<'a>(&mut self, groups: &'a [GroupPlan]) -> Vec<&'a GroupPlan> {
+        let (mut taken, mut counts, now) = (Vec::new(), BTreeMap::<NodeId, usize>::new(), Instant::now());
         for group in groups {
             let is_ready = group.steps.is_empty() && self.is_accepted(group);
             let is_ready =
@@ -130,14 +134,14 @@ impl Execution {
                 .entry(group.group)
                 .and_modify(|it| *it = if it.0 == group.choice { *it } else { first });
             let (_, at) = due.or_insert(first);
-            if *at <= now && by_node.get(&node).is_none_or(|it| it.len() < GROUPS_PER_NODE_AND_ROUND) {
+            let count = counts.entry(node).or_default();
+            if *at <= now && *count < GROUPS_PER_NODE_AND_ROUND {
                 *at = now + ELECTION_TIME;
-                for node in [node].into_iter().chain(recovering_partner(group, node)) {
-                    by_node.entry(node).or_default().push(group.group);
-                }
+                *count += 1;
+                taken.push(group);
             }
         }
-        by_node
+        taken
     }
 }
 
@@ -150,12 +154,22 @@ const fn needs_operator(state: CopyState) -> bool {
     matches!(state, CopyState::Down | CopyState::Offline)
 }
 
-/// The other one of two replicas. After corruption it votes only if it is forced too. It can't win with less.
-fn recovering_partner(group: &GroupPlan, chosen: NodeId) -> Option<NodeId> {
-    let replicas = Vec::from_iter(group.copies.iter().filter(|it| it.node.is_some()));
-    let partner = replicas.iter().find(|it| it.node != Some(chosen)).filter(|_| replicas.len() == 2)?;
-    let has_entries = partner.term.is_some_and(|term| term > 0);
-    partner.node.filter(|_| {
-        partner.state == CopyState::Recovering && has_entries && matches!(group.choice, Choice::Replica(_))
-    })
+/// After corruption, one of two replicas votes only on the operator's word. Returns the refusals.
+async fn allow_votes(broker: &Broker, groups: &[&GroupPlan]) -> Vec<String> {
+    let allow = async |(node, groups): (NodeId, Vec<GroupId>)| {
+        if node == broker.node() {
+            recovery::allow_votes(broker, &groups);
+            return None;
+        }
+        let refusal = Callee::new(broker, node).allow_votes(groups).await?.err()?;
+        Some(format!("node {node}: {refusal}"))
+    };
+    let voters = groups.iter().flat_map(|it| it.recovering_voters().map(|node| (node, it.group)));
+    join_all(Vec::from_iter(by_node(voters).into_iter().map(allow))).await.into_iter().flatten().collect()
+}
+
+fn by_node(groups: impl Iterator<Item = (NodeId, GroupId)>) -> BTreeMap<NodeId, Vec<GroupId>> {
+    let mut all = BTreeMap::<NodeId, Vec<GroupId>>::new();
+    groups.for_each(|(node, group)| all.entry(node).or_default().push(group));
+    all
 }
