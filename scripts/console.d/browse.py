@@ -61,6 +61,7 @@ OUTAGES: list[Callable[[User], None]] = [
     cluster_pages.task_see_when_a_node_was_down,
     cluster_pages.lose_the_node_of_the_page,
     cluster_pages.lose_two_nodes,
+    cluster_pages.see_the_plan_for_two_lost_nodes,
     administration.lack_the_acls,
 ]
 

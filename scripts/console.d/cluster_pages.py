@@ -187,3 +187,12 @@ def lose_two_nodes(user: User) -> None:
     user.go("#/disks")
     expect(user.page.get_by_text("Unknown: the node isn't reporting")).to_have_count(2)
     expect(user.page.locator("#topics tbody tr").first).to_contain_text("at least")
+
+
+def see_the_plan_for_two_lost_nodes(user: User) -> None:
+    user.begin_task()
+    user.click(user.link("See the plan").first)
+    user.see("Start node 2, or repair its network", "main")
+    expect(user.row("recovery", "the metadata")).to_contain_text("node 1 continues")
+    partition = re.compile(r"-\d+.*node 3: down.*node 1 continues.*unknown from \d+ on")
+    expect(user.page.locator("#recovery tbody tr").filter(has_text=partition).first).to_be_visible()

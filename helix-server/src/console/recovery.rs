@@ -25,6 +25,7 @@ pub(super) async fn visible_plan(viewer: &Viewer) -> Plan {
     let mut plan = (*viewer.services.recovery.recent(viewer.broker()).await).clone();
     plan.metadata.take_if(|_| !viewer.sees_cluster());
     plan.partitions.retain(|it| viewer.sees_topic(&it.topic));
+    plan.corrupt.retain(|(topic, _)| viewer.sees_topic(topic));
     plan
 }
 

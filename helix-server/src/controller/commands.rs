@@ -20,6 +20,7 @@ use super::takeovers::ProposedTakeover;
 use crate::config::kind::list;
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels, SupportedLevels};
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 use crate::security::quota::QuotaChange;
 use crate::versioned::{self, VersionedError};
 
@@ -394,7 +395,7 @@ pub enum CommandError {
     #[error(
         "node {node} registered with incarnation {got}, but {known} is recorded: its data directory was \
          restored from an older copy without its latest votes; start the node with a new, empty data directory, \
-         and the other nodes will fill it. Keep the old one: `helix-server export` reads its records"
+         and the other nodes will fill it. {REFUSED_DIRECTORY_ADVICE}"
     )]
     StaleIncarnation {
         /// The node.
@@ -407,8 +408,7 @@ pub enum CommandError {
     /// The disk has been replaced by another one.
     #[error(
         "this data directory (replica {replica}) of node {node} has been replaced by another one in the \
-         cluster: start the node with that one, or with a new, empty one. Keep this one: \
-         `helix-server export` reads its records"
+         cluster: start the node with that one, or with a new, empty one. {REFUSED_DIRECTORY_ADVICE}"
     )]
     DiskRetired {
         /// The node.
@@ -420,7 +420,7 @@ pub enum CommandError {
     #[error(
         "start {incarnation} of this data directory of node {node} was another process: it was restored from a \
          copy without its latest votes; start the node with a new, empty data directory, and the other nodes will \
-         fill it. Keep the old one: `helix-server export` reads its records"
+         fill it. {REFUSED_DIRECTORY_ADVICE}"
     )]
     RestoredCopy {
         /// The node.

@@ -21,6 +21,8 @@ pub(crate) struct Survey {
     /// The groups whose replicas here know a leader that serves.
     pub(crate) led: Vec<GroupId>,
     pub(crate) waiting: Vec<(GroupId, Replica)>,
+    /// The groups with corrupt entries that no other replica has supplied.
+    pub(crate) corrupt: Vec<GroupId>,
     /// The other nodes that this one misses, each with the time since any node has reached it.
     pub(crate) down: Vec<(NodeId, Duration)>,
     /// The rest of the other nodes that it knows.

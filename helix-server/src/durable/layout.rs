@@ -29,6 +29,7 @@ use thiserror::Error;
 use super::file_system::FileSystem;
 use super::state::BootId;
 use crate::env::open_files;
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 
 /// Name of the state file.
 pub const STATE_FILE: &str = "state";
@@ -81,7 +82,7 @@ pub enum OpenDataDirError {
     /// There is data, but no state file that tells to which node it belongs.
     #[error(
         "the data directory {path} holds {found} but no state file, so it is unknown whose it is: \
-         put the state file back, or move the directory away to start with a blank disk"
+         put the state file back, or move the directory away to start with a blank disk. {REFUSED_DIRECTORY_ADVICE}"
     )]
     StateMissing {
         /// The directory.

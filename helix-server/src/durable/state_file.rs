@@ -14,6 +14,7 @@ use super::state::{DecodeStateError, NodeState, WriteMode};
 use super::whole_file;
 use crate::durable::suspect::{Recovering, SuspectLogUpdate};
 use crate::ids::GroupId;
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 
 const TEMPORARY_FILE: &str = "state.tmp";
 /// Lists the suspect logs that may lack synced entries too, unlike after a power failure.
@@ -28,8 +29,7 @@ pub enum StartError {
     /// The file is damaged, or from a newer version.
     #[error(
         "can't use the state file: {0}; if the file can't be restored, move the data directory away: \
-         the node then starts with a blank disk, as a new replica. Keep the old directory: \
-         `helix-server export` reads its records"
+         the node then starts with a blank disk, as a new replica. {REFUSED_DIRECTORY_ADVICE}"
     )]
     Decode(#[from] DecodeStateError),
     /// It belongs to another node.

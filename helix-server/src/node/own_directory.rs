@@ -17,6 +17,7 @@ use crate::durable::state::NodeState;
 use crate::durable::state_file::StartError;
 use crate::env::Env;
 use crate::founding::{self, PeersConflict};
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 
 /// Marks the image's directory as one that a configuration file has named itself. Whoever changes that line
 /// knows where the data was.
@@ -67,7 +68,8 @@ pub(super) fn check_complete(directory: &Path) -> Result<(), OpenStorageError> {
     };
     let advice = "mount it or move it back, but don't use an older copy. If it is lost, move the whole data \
                   directory away to start with a blank disk, which gets only what other nodes have";
-    let source = io::Error::new(io::ErrorKind::NotFound, format!("{finding}: {advice}"));
+    let message = format!("{finding}: {advice}. {REFUSED_DIRECTORY_ADVICE}");
+    let source = io::Error::new(io::ErrorKind::NotFound, message);
     Err(OpenStorageError::Io { what, source })
 }
 

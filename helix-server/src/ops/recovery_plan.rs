@@ -14,6 +14,13 @@ pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
 /// The field of ListPartitionReassignments for [`Plan::advice`].
 pub(crate) const ADVICE_TAG: i32 = 0x4862;
 
+/// What to do about the partitions in [`Plan::corrupt`].
+pub(crate) const CORRUPT_ADVICE: &str =
+    "Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up their entries.";
+/// A node that refuses its directory can't ask the other nodes, so it leaves the decision to the plan.
+pub(crate) const REFUSED_DIRECTORY_ADVICE: &str = "Keep the old directory: `helix-server export` reads its records, \
+     and `helix-server cluster recover` on another node shows whether a partition needs them";
+
 /// What an administrator asks of one node, for the whole cluster.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -39,6 +46,8 @@ pub(crate) struct Plan {
     pub(crate) metadata: Option<GroupPlan>,
     /// The partitions without a leader, by topic and number.
     pub(crate) partitions: Vec<GroupPlan>,
+    /// The partitions that have a leader, but also records that no running replica has intact.
+    pub(crate) corrupt: BTreeSet<(String, i32)>,
     /// The partitions that have a replica on a lost node.
     pub(crate) reassigned: usize,
     /// Those of them for which too few nodes remain.

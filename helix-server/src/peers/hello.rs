@@ -9,6 +9,7 @@ use super::frame::{self, FrameError, FrameKind};
 use crate::config::HostPort;
 use crate::ids::{ClusterId, Incarnation, NodeId, ReplicaId};
 use crate::levels::{Level, SupportedLevels};
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 
 const MAGIC: [u8; 4] = *b"HLXP";
 
@@ -280,7 +281,8 @@ pub enum Refusal {
     /// The process has been replaced by a newer one, or its disk was reset to an earlier state.
     #[error(
         "start number {asked} of this data directory is older than number {known}, which has already \
-         connected: if it was restored from a copy, start with a blank --data-dir instead"
+         connected: if it was restored from a copy, start with a blank --data-dir instead. \
+         {REFUSED_DIRECTORY_ADVICE}"
     )]
     OldIncarnation {
         /// Incarnation of the connecting process.
@@ -315,7 +317,8 @@ pub enum Refusal {
     /// The disk lacks records that an earlier process on it had written.
     #[error(
         "this data directory lacks records that node {node} had stored: it was restored from a copy, without its \
-         latest votes; start the node with a blank --data-dir, and the other nodes will fill it"
+         latest votes; start the node with a blank --data-dir, and the other nodes will fill it. \
+         {REFUSED_DIRECTORY_ADVICE}"
     )]
     RestoredCopy {
         /// The connecting node.
@@ -327,7 +330,7 @@ pub enum Refusal {
     /// The disk belongs to a node that has left the cluster.
     #[error(
         "node {node} has left the cluster: keep it stopped, or give it a blank --data-dir to let it join again. \
-         Keep the old one if its partitions were recovered by force"
+         {REFUSED_DIRECTORY_ADVICE}"
     )]
     Removed {
         /// The connecting node.

@@ -53,6 +53,7 @@ struct Cluster<'a> {
     heard: BTreeMap<NodeId, NodeId>,
     led: HashSet<GroupId>,
     waiting: HashMap<(NodeId, GroupId), Replica>,
+    corrupt: HashSet<GroupId>,
 }
 
 pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Patience) -> Plan {
@@ -84,7 +85,8 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
     }
     partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
     let metadata = metadata.map(|facts| group_plan("", 0, METADATA_GROUP, &facts));
-    let plan = Plan { metadata, partitions, ..cluster.of_lost_nodes() };
+    let plan =
+        Plan { metadata, partitions, corrupt: cluster.corrupt_partitions(), ..cluster.of_lost_nodes() };
     Plan { closed_nodes: closed_nodes(broker, &plan), ..plan }
 }
 
@@ -147,7 +149,7 @@ impl<'a> Cluster<'a> {
             Some((node, survey?))
         };
         let asked = Vec::from_iter(nodes.iter().copied().filter(|node| !down.contains_key(node)).map(ask));
-        let (disks, led, waiting) = Default::default();
+        let (disks, led, waiting, corrupt) = Default::default();
         let heard = survey::heard_nodes(broker).into_iter().map(|node| (node, broker.node())).collect();
         let mut cluster = Self {
             image,
@@ -159,9 +161,11 @@ impl<'a> Cluster<'a> {
             heard,
             led,
             waiting,
+            corrupt,
         };
-        for (node, Survey { disk, led, waiting, down, heard }) in join_all(asked).await.into_iter().flatten()
-        {
+        for (node, survey) in join_all(asked).await.into_iter().flatten() {
+            let Survey { disk, led, waiting, corrupt, down, heard } = survey;
+            cluster.corrupt.extend(corrupt);
             cluster.disks.insert(node, disk);
             cluster.down.insert(node, down.into_iter().collect());
             cluster.heard.extend(heard.into_iter().map(|other| (other, node)));
@@ -176,6 +180,18 @@ impl<'a> Cluster<'a> {
         let group = partition.group;
         let is_known = self.image.holders(partition).any(|it| self.waiting.contains_key(&(it.node, group)));
         !self.led.contains(&group) && (is_known || broker.running_leader(group).is_none())
+    }
+
+    fn corrupt_partitions(&self) -> BTreeSet<(String, i32)> {
+        let mut found = BTreeSet::new();
+        for topic in self.image.topics() {
+            for (number, PartitionImage { group, .. }) in (0..).zip(&topic.partitions) {
+                if self.corrupt.contains(group) && self.led.contains(group) {
+                    found.insert((topic.name.clone(), number));
+                }
+            }
+        }
+        found
     }
 
     /// A node that hears this one, which may be itself.

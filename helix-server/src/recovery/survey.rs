@@ -33,6 +33,7 @@ pub(crate) async fn of_this_node(broker: &Broker) -> Survey {
         disk: broker.parts.cluster.own_disk(),
         led,
         waiting,
+        corrupt: broker.repairs().beyond_repair().into_keys().collect(),
         down: down_nodes(broker),
         heard: heard_nodes(broker),
     }

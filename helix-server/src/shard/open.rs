@@ -17,6 +17,7 @@ use crate::entry::{Command, OffsetTrack, ToRaft, ToWal};
 use crate::env::{Event, relay};
 use crate::invariant::impossible;
 use crate::log_dirs::Location;
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 use crate::partition::Partition;
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
@@ -491,12 +492,10 @@ fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, Str
         StoredVote::Promised(state) => Ok(state),
         StoredVote::Nothing => Ok(HardState::default()),
         // The replica may have voted in a later term. Voting again as the same replica could elect two leaders.
-        StoredVote::Unknown => {
-            Err("the votes file does not show how this replica has voted, so it must not vote again \
-             under its replica id; give the node a new data directory. Keep the old one: \
-             `helix-server export` reads its records"
-                .to_owned())
-        }
+        StoredVote::Unknown => Err(format!(
+            "the votes file does not show how this replica has voted, so it must not vote again \
+             under its replica id; give the node a new data directory. {REFUSED_DIRECTORY_ADVICE}"
+        )),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::env::clock::ClockFault;
 use crate::ids::NodeId;
 use crate::node::disk::{DiskReport, Trouble};
 use crate::ops::conditions::{Condition, Finding};
+use crate::ops::recovery_plan::CORRUPT_ADVICE;
 
 const KEEP_DISK: &str =
     "Keep the old one until the cluster is healthy: it may have the last copy of records.";
@@ -92,8 +93,7 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     });
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
-         lack them. Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up \
-         their entries. For a partition without a leader, run `helix-server cluster recover`: \
+         lack them. {CORRUPT_ADVICE} For a partition without a leader, run `helix-server cluster recover`: \
          see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );

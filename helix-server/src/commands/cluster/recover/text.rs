@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::commands::output::counted;
 use crate::commands::table::Table;
 use crate::ids::NodeId;
-use crate::ops::recovery_plan::{Choice, GroupPlan, Loss, Plan, Progress, Step};
+use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, GroupPlan, Loss, Plan, Progress, Step};
 
 pub(super) fn of_plan(plan: &Plan) -> String {
     let mut text = match (&plan.metadata, plan.partitions.len()) {
@@ -48,7 +48,15 @@ pub(super) fn of_plan(plan: &Plan) -> String {
             nodes(&plan.closed_nodes)
         );
     }
-    text
+    text + &of_corruption(plan)
+}
+
+fn of_corruption(plan: &Plan) -> String {
+    if plan.corrupt.is_empty() {
+        return String::new();
+    }
+    let names = Vec::from_iter(plan.corrupt.iter().map(|(topic, number)| format!("{topic}-{number}")));
+    format!("\nConsumers stop at corrupt records in {}. {CORRUPT_ADVICE}\n", names.join(", "))
 }
 
 fn without_history(plan: &Plan) -> Option<String> {
