@@ -35,6 +35,11 @@ use crate::watch;
 /// Pause between two rounds of deletions and releases. Each round writes a checkpoint of all metadata, so
 /// topics that are deleted one by one share it.
 const DELETION_PAUSE: Duration = Duration::from_secs(1);
+/// A checkpoint follows this long after a change of the topics. A node that restarts without a quorum knows no
+/// later metadata, and a recovery plan needs its partitions.
+const CHECKPOINT_DELAY: Duration = Duration::from_secs(1);
+/// Larger checkpoints are rarer, so that they take a fixed share of the disk's time.
+const CHECKPOINT_DELAY_PER_REPLICA: Duration = Duration::from_micros(200);
 
 /// Differences between the image and the replicas of this node.
 #[derive(Debug, Default)]
@@ -134,6 +139,8 @@ struct Present {
     to_delete: Vec<GroupId>,
     /// The groups of this node at the time when the cluster registered this process.
     at_registration: Option<BTreeSet<GroupId>>,
+    /// When the changes of topics get a checkpoint, if there are any.
+    checkpoint_due: Option<Instant>,
 }
 
 impl Present {
@@ -153,6 +160,11 @@ impl Present {
 
     fn needs_checkpoint(&self) -> bool {
         !self.to_delete.is_empty() || self.releasable().count() < self.left.len()
+    }
+
+    fn schedule_checkpoint(&mut self) {
+        let delay = CHECKPOINT_DELAY + CHECKPOINT_DELAY_PER_REPLICA * self.created.len() as u32;
+        self.checkpoint_due.get_or_insert(Instant::now() + delay);
     }
 
     /// The effective configuration of a topic.
@@ -212,6 +224,10 @@ pub(crate) async fn run(
             });
             next_deletion = Instant::now() + DELETION_PAUSE;
         }
+        if present.checkpoint_due.take_if(|at| *at <= Instant::now()).is_some() {
+            // Nothing waits for this one.
+            drop(reconciler.shards.checkpoint_metadata(index));
+        }
         let is_synced = async {
             match &mut checkpoint {
                 Some(checkpoint) => return (&mut checkpoint.synced).await.is_ok(),
@@ -224,12 +240,20 @@ pub(crate) async fn run(
             biased;
             is_synced = is_synced => is_synced,
             changed = applied.changed() => if changed.is_ok() { continue } else { return },
+            () = sleep_until_due(present.checkpoint_due) => continue,
         };
         if let Some(checkpoint) = checkpoint.take().filter(|_| is_synced) {
             reconciler.delete(&mut present, checkpoint.deleted);
             present.left_on_disk = checkpoint.left;
             reconciler.release(&mut present).await;
         }
+    }
+}
+
+async fn sleep_until_due(due: Option<Instant>) {
+    match due {
+        Some(at) => tokio::time::sleep_until(at).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -255,6 +279,7 @@ impl Reconciler {
             left_on_disk: BTreeMap::new(),
             to_delete: Vec::new(),
             at_registration: None,
+            checkpoint_due: None,
         }
     }
 
@@ -392,6 +417,10 @@ impl Reconciler {
         }
         let mut changed = image.moves().topics_changed_since(present.compared.moves());
         changed.extend(changes.iter().filter_map(|change| Some(change.now.as_ref()?.topic_id)));
+        // A single node is its own quorum.
+        if !changes.is_empty() && !self.cluster.is_single() && !planted("survivor-forgets-topics") {
+            present.schedule_checkpoint();
+        }
         present.compared = Arc::clone(image);
         changes.iter().for_each(|change| present.note_change(change));
         let broker = self.config.get();

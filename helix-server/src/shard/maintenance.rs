@@ -165,7 +165,9 @@ impl Shard {
         self.context.dirs.primary().append(records, Durability::Synced, move |result| match result {
             // The caller is gone if the node is stopping.
             Ok(()) => _ = done.send(()),
-            Err(error) => warn!(%error, "deletions wait for a checkpoint of the metadata"),
+            Err(error) => {
+                warn!(%error, "a checkpoint of the metadata was not written; deletions wait for one")
+            }
         });
     }
 
