@@ -15,6 +15,7 @@ use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
 use crate::clients::{access, admin, dir_mover, mirror, mover, newcomers, schemas, shares, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
+use crate::swarm::Disaster;
 
 /// The first lane number of topics that are created and deleted meanwhile.
 const TEMPORARY_LANES: u32 = 1000;
@@ -137,7 +138,8 @@ impl Clients {
             tasks.spawn(access::trespass(nodes(), ledger(), stop()));
         }
         if plan.extras.schemas {
-            tasks.spawn(schemas::run(nodes(), plan.few_replicas.is_some(), stop()));
+            let may_lose = plan.few_replicas.is_some() || plan.disaster != Disaster::None;
+            tasks.spawn(schemas::run(nodes(), may_lose, stop()));
         }
         if plan.extras.shares {
             tasks.spawn(shares::run(nodes(), ledger(), stop()));

@@ -16,6 +16,7 @@ mod replay;
 mod sickness;
 mod sizes;
 mod store;
+mod swarm;
 mod witness;
 mod world;
 

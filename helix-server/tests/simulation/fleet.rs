@@ -8,6 +8,9 @@ use crate::network::Place;
 /// All of these seeds have several log directories. Of the others, except the first hundred, a sixth has.
 pub(crate) const DIR_SEEDS: std::ops::Range<u64> = 2_000_000_000..3_000_000_000;
 
+/// Five nodes and two spares.
+const MAX_MACHINES: usize = 7;
+
 pub(crate) fn dir_path(number: usize) -> String {
     format!("/simulated/{number}")
 }
@@ -41,7 +44,7 @@ impl Fleet {
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(32) ^ 1);
         let has_dirs = DIR_SEEDS.contains(&seed) || (seed >= 100 && seed % 23 < 5);
         Self {
-            racks: ["", "", "abcab", "aaabc", "abcac"][random.random_range(0..5)],
+            racks: ["", "", "abcabca", "aaabcbc", "abcacbb"][random.random_range(0..5)],
             heal_after_ms: (has_deaths || (has_dirs && seed % 5 < 3) || random.random_bool(0.4))
                 .then(|| random.random_range(0..2000)),
             first_death: has_deaths.then_some((seed % 3) as Place),
@@ -50,7 +53,7 @@ impl Fleet {
             has_stranger: random.random_bool(0.2),
             scrubs: random.random_bool(0.3),
             has_large_machine: random.random_bool(0.3),
-            dirs: (0..if has_dirs { 5 } else { 0 })
+            dirs: (0..if has_dirs { MAX_MACHINES } else { 0 })
                 .map(|_| [1, 2, 2, 3, 3][random.random_range(0..5)])
                 .collect(),
             lost_dirs: Vec::new(),

@@ -22,6 +22,7 @@ mod scripted;
 mod sickness;
 mod sizes;
 mod store;
+mod swarm;
 mod witness;
 mod world;
 
@@ -57,7 +58,7 @@ fn schedules_break_no_promise() {
         explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
     if is_standard {
         summary.seen.add(&explore(fleet::DIR_SEEDS.start..fleet::DIR_SEEDS.start + 16).seen);
-        summary.seen.add(&explore(plan::RECOVERY_SEEDS.start..plan::RECOVERY_SEEDS.start + 8).seen);
+        summary.seen.add(&explore(swarm::SWARM_SEEDS.start..swarm::SWARM_SEEDS.start + 12).seen);
     }
     let missing = summary.seen.missing();
     assert!(

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::clients::admin;
 use crate::clients::call::Nodes;
+use crate::clients::{admin, damaged};
 use crate::network::Place;
 use crate::process::Process;
 use crate::world::World;
@@ -46,6 +46,8 @@ pub(crate) struct Operator {
     lost: BTreeSet<Place>,
     /// Tells whether it has ended with success.
     command: Option<JoinHandle<bool>>,
+    /// Runs `topics drop-damaged`.
+    dropping: Option<JoinHandle<()>>,
     turns: usize,
 }
 
@@ -67,13 +69,28 @@ impl Operator {
         {
             self.replace_machines(world);
         }
-        let mut sockets = Vec::from_iter(world.members().filter_map(|it| world.machines[it].admin_socket()));
-        if self.command.is_none() && !sockets.is_empty() {
-            self.turns += 1;
-            let socket = sockets.swap_remove(self.turns % sockets.len());
+        if self.command.is_none()
+            && let Some(socket) = self.next_socket(world)
+        {
             let lost = self.lost.iter().map(|place| place + 1).collect();
             self.command = Some(tokio::spawn(Command { socket, nodes: world.nodes.clone(), lost }.run()));
         }
+    }
+
+    /// Gives up the corrupt records of the partitions that the plan names, unless it is still doing that.
+    pub(crate) fn drop_corrupt_records(&mut self, world: &World) {
+        if self.dropping.as_ref().is_none_or(JoinHandle::is_finished)
+            && let Some(socket) = world.members().find_map(|it| world.machines[it].admin_socket())
+        {
+            self.dropping = Some(tokio::spawn(drop_corrupt_records(socket, world.nodes.clone())));
+        }
+    }
+
+    fn next_socket(&mut self, world: &World) -> Option<AdminSocket> {
+        let mut sockets = Vec::from_iter(world.members().filter_map(|it| world.machines[it].admin_socket()));
+        self.turns += 1;
+        let place = self.turns.checked_rem(sockets.len())?;
+        Some(sockets.swap_remove(place))
     }
 
     fn replace_machines(&mut self, world: &mut World) {
@@ -147,6 +164,14 @@ impl Command {
                 let _is_repeated = timeout(PATIENCE, change).await;
             }
         }
+    }
+}
+
+async fn drop_corrupt_records(socket: AdminSocket, nodes: Nodes) {
+    let Ok(plan) = socket.ask(json!({ "plan": { "lost": [] } })).await else { return };
+    let named = plan["corrupt"].as_array().expect("a list").iter();
+    for topic in BTreeSet::from_iter(named.map(|it| it[0].as_str().expect("a topic"))) {
+        damaged::drop_all(nodes.clone(), topic.to_owned()).await;
     }
 }
 

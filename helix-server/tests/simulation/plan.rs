@@ -12,6 +12,7 @@ use crate::fleet::{DIR_SEEDS, Fleet};
 use crate::network::{LinkConditions, Place};
 use crate::process::Sickness;
 use crate::sizes::Sizes;
+use crate::swarm::{self, Disaster, SWARM_SEEDS};
 use crate::witness::Promises;
 
 /// The topic that exists during the whole simulation.
@@ -34,9 +35,6 @@ pub(crate) struct FewReplicas {
 
 /// All of these seeds have topics that continue on one of two replicas. Of the others, a sixth has.
 const PAIR_SEEDS: std::ops::Range<u64> = 1_000_000_000..2_000_000_000;
-
-/// In these seeds, half of the faults are left out, and machines are lost for good in the end.
-pub(crate) const RECOVERY_SEEDS: std::ops::Range<u64> = 3_000_000_000..4_000_000_000;
 
 /// The topics with `helix.isr.shrink.enable`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +128,7 @@ pub(crate) struct Plan {
     pub(crate) shrinking: Shrinking,
     /// During the faults, the operator runs `recover --force` and ignores the plan.
     pub(crate) forces_by_hand: bool,
-    pub(crate) loses_machines: bool,
+    pub(crate) disaster: Disaster,
     pub(crate) producers: Vec<Habits>,
     pub(crate) conditions: LinkConditions,
     /// Mean pause between two faults, in ms.
@@ -197,14 +195,17 @@ impl Plan {
             false => Shrinking::None,
         };
         // A schedule's earlier release has the features that it uses.
-        let releases = releases.map(|it| if shrinking == Shrinking::None { it } else { with_pairs(it) });
+        let least = if shrinking == Shrinking::None { Level::FIRST } else { Level::ISR_SHRINKING };
+        let releases = releases.map(|it| not_older_than(least, it));
         let has_transactions =
             releases.iter().flat_map(|it| &it.1).all(|level| *level >= Level::TRANSACTIONS);
         let has_few = is_long && shrinking != Shrinking::Main;
         let changes_nodes = matches!(focus, Fault::Join | Fault::Drain | Fault::Death);
-        // The first level stores none, and nobody may join without TLS between the nodes.
-        let acls = releases.is_none() && !changes_nodes && random.random_bool(0.25);
-        let has_spares = nodes == 3 && !acls && (changes_nodes || random.random_bool(0.8));
+        let is_swarm = SWARM_SEEDS.contains(&seed);
+        let acls = (is_swarm || (releases.is_none() && !changes_nodes)) && random.random_bool(0.25);
+        let releases = releases.map(|it| if acls { not_older_than(Level::MOVES, it) } else { it });
+        // The simulated nodes have no TLS, and a cluster with ACLs refuses new nodes without it.
+        let has_spares = (is_swarm || nodes == 3) && !acls && (changes_nodes || random.random_bool(0.8));
         Self {
             spares: if has_spares { random.random_range(1..=2) } else { 0 },
             moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
@@ -218,9 +219,8 @@ impl Plan {
             may_lose: harsh && !synced,
             shrinking,
             forces_by_hand: seed % 5 == 2,
-            // The simulated nodes have no TLS, so a secured cluster could get no new ones.
-            loses_machines: RECOVERY_SEEDS.contains(&seed) && !acls,
-            faults: swarm(seed, focus, faults::weights(focus, has_few, shrinking)),
+            disaster: Disaster::new(seed),
+            faults: swarm::thin_out(seed, focus, faults::weights(focus, has_few, shrinking)),
             few_replicas: has_few
                 .then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 }),
             partitions: random.random_range(1..=3),
@@ -272,15 +272,6 @@ impl Plan {
     }
 }
 
-/// Faults that would undo each other's states get further when some are left out.
-fn swarm(seed: u64, focus: Fault, mut faults: Vec<(Fault, u32)>) -> Vec<(Fault, u32)> {
-    if RECOVERY_SEEDS.contains(&seed) {
-        let mut random = SmallRng::seed_from_u64(seed.rotate_left(16));
-        faults.retain(|(fault, _)| random.random() || *fault == focus);
-    }
-    faults
-}
-
 fn consumer_groups(random: &mut SmallRng) -> Vec<usize> {
     (0..random.random_range(1..=2)).map(|_| random.random_range(1..=4)).collect()
 }
@@ -297,8 +288,8 @@ fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     (raise_after_ms, newest.collect())
 }
 
-fn with_pairs((raise_after_ms, newest): (u64, Vec<Level>)) -> (u64, Vec<Level>) {
-    (raise_after_ms, newest.into_iter().map(|level| level.max(Level::ISR_SHRINKING)).collect())
+fn not_older_than(least: Level, (raise_after_ms, newest): (u64, Vec<Level>)) -> (u64, Vec<Level>) {
+    (raise_after_ms, newest.into_iter().map(|level| level.max(least)).collect())
 }
 
 fn habits(random: &mut SmallRng) -> Habits {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::clients::call::Nodes;
 use crate::clients::ledger::{Ledger, Partition, TEMPORARY};
-use crate::clients::{access, admin, damaged, keyed, outputs, producer};
+use crate::clients::{access, admin, keyed, outputs, producer};
 use crate::coverage::Coverage;
 use crate::crowd::Clients;
 use crate::faults::Faults;
@@ -24,6 +24,7 @@ use crate::network::{LinkConditions, Network, Place};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, Shrinking, TOPIC};
 use crate::sickness::Visitors;
 use crate::store::Store;
+use crate::swarm::Disaster;
 use crate::witness::{Promises, Seen, Witness};
 
 /// The cluster must recover within this time after the last fault.
@@ -290,8 +291,8 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     ] {
         words.extend(["--set", setting]);
     }
-    // Such a cluster may be drained to two nodes before the topic exists. Only the default follows the nodes.
-    if plan.shrinking != Shrinking::Main {
+    // Such a cluster may be left with fewer nodes before the topic exists. Only the default follows the nodes.
+    if plan.shrinking != Shrinking::Main && plan.disaster == Disaster::None {
         words.extend(["--set", &groups_replicas]);
     }
     if plan.extras.acls {
@@ -375,8 +376,11 @@ async fn run_phases(
     while world.steps() < steps && world.witness.verdict().is_none() {
         faults.next(world).await;
     }
-    if plan.loses_machines {
+    if plan.disaster != Disaster::None {
         faults.lose_machines(world);
+    }
+    if plan.disaster == Disaster::DisturbedRecovery {
+        faults.disturb_recovery(world).await;
     }
     world.store.mood.lock().is_faulty = false;
     world.store.mood.lock().is_mounted = true;
@@ -483,16 +487,12 @@ async fn settle(
 ) -> Result<(), String> {
     let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
     let mut doubt = world.clock_doubt();
-    let mut dropping = Vec::new();
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
-            if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline
-                && dropping.iter().all(tokio::task::JoinHandle::is_finished)
-            {
-                let topics = faults.topics_beyond_repair(world).into_iter();
-                dropping =
-                    topics.map(|topic| tokio::spawn(damaged::drop_all(world.nodes.clone(), topic))).collect();
+            // Nodes get some time to repair each other.
+            if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline {
+                faults.drop_corrupt_records(world);
             }
             faults.follow_plan(world).await;
             force_at += FORCE_INTERVAL;

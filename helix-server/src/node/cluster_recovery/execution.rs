@@ -165,6 +165,7 @@ async fn allow_votes(broker: &Broker, groups: &[&GroupPlan]) -> Vec<String> {
         Some(format!("node {node}: {refusal}"))
     };
     let voters = groups.iter().flat_map(|it| it.recovering_voters().map(|node| (node, it.group)));
+    let voters = voters.filter(|_| !planted("damaged-voter-waits"));
     join_all(Vec::from_iter(by_node(voters).into_iter().map(allow))).await.into_iter().flatten().collect()
 }
 

@@ -75,14 +75,13 @@ pub(crate) async fn create_with(
             {
                 return note_groups(nodes, ledger, topic).await;
             }
-            // While no topic has three replicas, drains can leave two nodes.
-            let is_left_with_two = |it: &Arc<Services>| {
+            // Drains and lost machines can leave fewer nodes.
+            let remaining = |it: &Arc<Services>| {
                 let image = it.broker.image();
-                image.brokers().count() == 2 && !image.removed_disks().is_empty()
+                (!image.removed_disks().is_empty()).then(|| image.brokers().count() as i16)
             };
-            if replicas > 2 && nodes.services().iter().any(is_left_with_two) {
-                request.topics[0].replication_factor = 2;
-            }
+            request.topics[0].replication_factor =
+                nodes.services().iter().filter_map(remaining).fold(replicas, i16::min);
         }
         // Real clients wait before they try again.
         tokio::time::sleep(Duration::from_millis(100)).await;

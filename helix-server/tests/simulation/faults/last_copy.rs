@@ -115,9 +115,11 @@ impl Faults {
         }
     }
 
-    /// The topics in which all copies of a record may be corrupt.
-    pub(crate) fn topics_beyond_repair(&self, world: &World) -> Vec<String> {
-        let last_copies = if world.has_lost_machines { usize::MAX } else { self.forced_up_to };
-        world.topics_with_up_to([0, last_copies, usize::MAX][self.damaged.len()])
+    /// Calls the operator if all copies of a record may be corrupt. Otherwise the nodes must repair it.
+    pub(crate) fn drop_corrupt_records(&mut self, world: &World) {
+        let may_have_one_copy = world.has_lost_machines || self.forced_up_to > 0;
+        if self.damaged.len() == MAX_DAMAGED || (may_have_one_copy && !self.damaged.is_empty()) {
+            self.operator.drop_corrupt_records(world);
+        }
     }
 }

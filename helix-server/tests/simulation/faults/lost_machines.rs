@@ -3,14 +3,28 @@
 use helix_server::controller::node_states::NodeState;
 use helix_server::levels::Level;
 use rand::Rng;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 
-use super::Faults;
+use super::{Fault, Faults};
 use crate::network::Place;
 use crate::world::World;
 
+/// The faults during a recovery. They leave the disks alone, because those have the last copies.
+const DISTURBANCES: [Fault; 10] = [
+    Fault::Kill,
+    Fault::KillAll,
+    Fault::Restart,
+    Fault::Pause,
+    Fault::Cut,
+    Fault::CutOneWay,
+    Fault::Isolate,
+    Fault::Reset,
+    Fault::Stall,
+    Fault::SlowDisk,
+];
+const MAX_DISTURBANCES: usize = 6;
+
 impl Faults {
-    /// The last fault of a schedule.
     pub(crate) fn lose_machines(&mut self, world: &mut World) {
         let survivors = Vec::from_iter(world.members().filter(|it| self.can_continue_cluster(world, *it)));
         let Some(&survivor) = survivors.choose(&mut self.random) else { return };
@@ -28,12 +42,28 @@ impl Faults {
         }
     }
 
-    /// Some copy of the metadata must remain, at a level at which nodes can be removed.
+    /// The operator begins, and is disturbed at any step.
+    pub(crate) async fn disturb_recovery(&mut self, world: &mut World) {
+        self.heal(world).await;
+        for _ in 0..self.random.random_range(1..=MAX_DISTURBANCES) {
+            self.follow_plan(world).await;
+            let pause_ms = self.random.random_range(0..8000);
+            self.pass_ms(world, pause_ms).await;
+            let fault = *DISTURBANCES.choose(&mut self.random).expect("there are some");
+            let place = world.members().choose(&mut self.random).expect("a node has survived");
+            tracing::info!(?fault, node = place + 1, "disturbing the recovery");
+            self.try_fault(world, fault, place).await;
+        }
+    }
+
+    /// Some copy of the metadata must remain, at a level at which nodes can be removed. It must have every topic,
+    /// because the checks can't follow a group id that is given out again.
     fn can_continue_cluster(&self, world: &World, place: Place) -> bool {
         let machine = &world.machines[place];
         let Some(port) = machine.endpoint().get() else { return false };
         let (image, node) = (port.services.broker.image(), port.services.broker.node());
-        image.levels().helix() == Level::NEWEST
+        image.levels().helix() >= Level::MOVES
+            && world.witness.newest_group().is_none_or(|group| image.was_allocated(group))
             && image.node_state(node) == NodeState::Active
             && !machine.may_leave
             && !self.damaged.contains(&place)

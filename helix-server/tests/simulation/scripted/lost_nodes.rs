@@ -4,10 +4,11 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::disks::starts;
-use super::moves::{move_to, settle};
+use super::moves::{move_to, settle, stop};
+use super::pairs::{lose_newest_segments, pair, writes};
 use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, write_values};
-use crate::clients::producer;
-use crate::plan::{Extras, Plan};
+use crate::clients::{damaged, producer};
+use crate::plan::{Extras, Plan, TOPIC};
 use crate::world::World;
 
 const VALUES: [&str; 2] = ["an early value", "a late value"];
@@ -241,5 +242,84 @@ fn a_partition_that_waited_for_a_node_loses_nothing_without_a_new_confirmation()
         assert!(world.machines[1].return_disk());
         world.machines[1].start();
         assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}
+
+#[test]
+fn a_survivor_that_has_restarted_without_a_quorum_plans_for_its_partitions() {
+    block_on(async {
+        let mut calm = Plan { synced: true, ..calm_plan(3, 0) };
+        // A new segment would bring a checkpoint too.
+        calm.sizes.segment_bytes = 4 << 20;
+        let mut world = start(calm).await;
+        write_values(&world, &VALUES[..1]).await;
+        sleep(SETTLED).await;
+        kill(&mut world, &[1, 2, 3]);
+        world.machines[0].start();
+        settle().await;
+        let shown = plan(&world, &[2, 3]).await;
+        assert_eq!(shown["partitions"][0]["choice"], json!({ "replica": 1 }), "{shown}");
+        recover(&world, &[2, 3]).await;
+        assert_eq!(readable(&world, [VALUES[0]]).await, [true]);
+    });
+}
+
+#[test]
+fn a_damaged_replica_votes_for_the_copy_that_the_plan_has_chosen() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        write_values(&world, &VALUES).await;
+        for _ in 0..400 {
+            assert!(writes(&world, first).await);
+        }
+        sleep(2 * SETTLED).await;
+        for (place, segments) in [(first, 2), (second, 1)] {
+            world.machines[place].kill_process();
+            lose_newest_segments(&world, place, segments);
+        }
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        assert!(!writes(&world, second).await);
+        assert_eq!(recover(&world, &[]).await["partitions"][0]["choice"], json!({ "replica": second + 1 }));
+        assert_eq!(readable(&world, VALUES).await, [true; 2]);
+    });
+}
+
+/// The record is corrupt on these nodes, and a consumer has tried to read it.
+async fn with_corrupt_value(nodes: &[usize]) -> World {
+    let mut world = cluster([1, 2, 3]).await;
+    write_values(&world, &VALUES[1..]).await;
+    for place in 0..3 {
+        stop(&mut world.machines[place]).await;
+    }
+    for node in nodes {
+        world.machines[node - 1].damage_bytes(VALUES[0].as_bytes());
+        world.machines[node - 1].start();
+    }
+    assert_eq!(readable(&world, VALUES).await, [false; 2]);
+    settle().await;
+    world
+}
+
+#[test]
+fn the_plan_names_a_partition_whose_record_no_replica_has() {
+    block_on(async {
+        let world = with_corrupt_value(&[1, 2, 3]).await;
+        assert_eq!(plan(&world, &[]).await["corrupt"], json!([[TOPIC, 0]]));
+        damaged::drop_all(world.nodes.clone(), TOPIC.to_owned()).await;
+        assert_eq!(readable(&world, VALUES).await, [false, true]);
+        sleep(60 * SETTLED).await;
+        assert_eq!(plan(&world, &[]).await["corrupt"], json!([]));
+    });
+}
+
+#[test]
+fn nothing_is_dropped_that_another_replica_has_intact() {
+    block_on(async {
+        let mut world = with_corrupt_value(&[1, 2]).await;
+        damaged::drop_all(world.nodes.clone(), TOPIC.to_owned()).await;
+        assert!(starts(&mut world, 2).await);
+        damaged::drop_all(world.nodes.clone(), TOPIC.to_owned()).await;
+        sleep(60 * SETTLED).await;
+        assert_eq!(readable(&world, VALUES).await, [true; 2]);
     });
 }

@@ -59,6 +59,15 @@ pub(super) async fn assert_whole(world: &World) {
     assert_eq!(world.witness.verdict(), None);
 }
 
+pub(super) fn lose_newest_segments(world: &World, place: Place, count: usize) {
+    let [wal, _] = world.machines[place].disks();
+    let mut names = wal.list().expect("the disk works");
+    names.retain(|name| name.ends_with(".wal") && wal.contents(name).is_some_and(|it| it[0] != 0));
+    names.sort();
+    names.iter().rev().take(count).for_each(|name| wal.remove(name).expect("it exists"));
+    world.witness.disk_damaged(place);
+}
+
 fn cycle_power(world: &mut World, place: Place) {
     world.machines[place].lose_power();
     world.machines[place].power_up();
@@ -154,12 +163,7 @@ async fn lose_lone_records(mut world: World, lone: Place, other: Place, lost_seg
     sleep(2 * SETTLED).await;
     world.machines[lone].kill_process();
     if let Some(count) = lost_segments {
-        let [wal, _] = world.machines[lone].disks();
-        let mut names = wal.list().expect("the disk works");
-        names.retain(|name| name.ends_with(".wal") && wal.contents(name).is_some_and(|it| it[0] != 0));
-        names.sort();
-        names.iter().rev().take(count).for_each(|name| wal.remove(name).expect("it exists"));
-        world.witness.disk_damaged(lone);
+        lose_newest_segments(&world, lone, count);
         assert!(!starts(&mut world, lone).await && world.machines[lone].reap().await.is_some());
         world.machines[lone].disks()[1].create("accept-loss", 0).expect("the disk works");
     } else {

@@ -30,6 +30,10 @@ impl Witness {
         *known = end.max(*known);
     }
 
+    pub(crate) fn newest_group(&self) -> Option<GroupId> {
+        self.inner.lock().replicas.keys().map(|(_, group)| *group).max()
+    }
+
     pub(crate) fn bypass_plans(&self) {
         self.inner.lock().announced.is_bypassed = true;
     }

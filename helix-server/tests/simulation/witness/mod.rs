@@ -814,7 +814,9 @@ impl Inner {
         match self.committed.members(group) {
             Some(membership) => membership.lone_voter().map_or(membership.voters.len(), |_| 1),
             None if group == METADATA_GROUP => self.promises.founders,
-            None if self.promises.few_replicas => self.founders.get(&group).copied().unwrap_or(1),
+            None if self.promises.few_replicas || self.announced.has_lost_machines => {
+                self.founders.get(&group).copied().unwrap_or(1)
+            }
             None => REPLICATION_FACTOR,
         }
     }
