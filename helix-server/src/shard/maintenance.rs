@@ -166,7 +166,7 @@ impl Shard {
             // The caller is gone if the node is stopping.
             Ok(()) => _ = done.send(()),
             Err(error) => {
-                warn!(%error, "a checkpoint of the metadata was not written; deletions wait for one")
+                warn!(%error, "a checkpoint of the metadata was not written; deletions wait for one");
             }
         });
     }
