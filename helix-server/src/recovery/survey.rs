@@ -29,11 +29,13 @@ pub(crate) async fn of_this_node(broker: &Broker) -> Survey {
             waiting.push((status.group, describe(broker, status, until).await));
         }
     }
+    let in_logs = broker.repairs().beyond_repair().into_keys();
+    let in_clean_sections = broker.repairs().snapshot_transfers().beyond_repair();
     Survey {
         disk: broker.parts.cluster.own_disk(),
         led,
         waiting,
-        corrupt: broker.repairs().beyond_repair().into_keys().collect(),
+        corrupt: in_logs.chain(in_clean_sections).collect(),
         down: down_nodes(broker),
         heard: heard_nodes(broker),
     }

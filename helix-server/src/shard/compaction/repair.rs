@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use helix_raft::GroupId;
+use helix_raft::{GroupId, planted};
 use helix_wal::{Offset, Payload, ReadError, Wal};
 use tracing::warn;
 
@@ -162,8 +162,12 @@ impl Repair<'_> {
         if let Some(node) = silent {
             return Err(CompactionError::Silent(node));
         }
+        if let Some(end) = self.end_of_lagging_replica(&offsets).await? {
+            return self.read_from_lagging_replica(offsets, end).await;
+        }
         let offsets = offsets.start..self.next_page_elsewhere(&offsets).await;
-        let search = || readable_from(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end));
+        let search =
+            || first_offset_where(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end));
         let mut end = search().await?;
         while !self.others.is_empty() && end > offsets.start + 1 {
             // A refusal may have been for a moment only.
@@ -178,6 +182,35 @@ impl Repair<'_> {
             _ => self.damaged.push((offsets.start..end, None)),
         }
         Ok((HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() }, end))
+    }
+
+    /// Where a replica ends that has only the first of these offsets. It can't catch up across the damage.
+    async fn end_of_lagging_replica(&self, offsets: &Range<i64>) -> Result<Option<i64>, CompactionError> {
+        let is_refused =
+            |end| async move { self.is_readable_elsewhere(offsets.start..end).await.map(|it| !it) };
+        let end = first_offset_where(offsets.clone(), is_refused).await? - 1;
+        // Otherwise it may have a value whose tombstone is gone here, and the key would be back.
+        let knows_all_deletions = self.section.progress.gone <= end;
+        let is_usable = end > offsets.start && knows_all_deletions && !planted("lagging-is-not-asked");
+        Ok(is_usable.then_some(end))
+    }
+
+    async fn read_from_lagging_replica(
+        &mut self,
+        offsets: Range<i64>,
+        replica_end: i64,
+    ) -> Result<(HeadPart, i64), CompactionError> {
+        let wanted = self.wanted(&(offsets.start..replica_end))?;
+        for &(node, _) in self.others {
+            if let Some((Some(part), _)) = self.transfers.ask(node, wanted).await {
+                // A batch counts whole, or the next read would bring it again.
+                let limit = if part.batches.is_empty() { replica_end } else { offsets.end };
+                let (part, end) = with_end(part, limit)?;
+                self.damaged.push((offsets.start..end, Some(node.get())));
+                return Ok((part, end));
+            }
+        }
+        Err(CompactionError::Overtaken)
     }
 
     /// The first offset at which another replica may be readable again. A search could step over it.
@@ -210,20 +243,19 @@ impl Repair<'_> {
     }
 }
 
-/// Where the damage at the start of these offsets ends. Replicas of earlier releases tell only whether they
-/// can
-/// read an offset.
-async fn readable_from<E, F: Future<Output = Result<bool, E>>>(
+/// The first offset after the start for which a condition holds, or else the end. Replicas of earlier
+/// releases tell only whether they can read given offsets, so it takes a search.
+async fn first_offset_where<E, F: Future<Output = Result<bool, E>>>(
     offsets: Range<i64>,
-    is_readable: impl Fn(i64) -> F,
+    holds: impl Fn(i64) -> F,
 ) -> Result<i64, E> {
-    let Range { start: mut damaged, end: mut readable } = offsets;
-    while readable - damaged > 1 {
+    let Range { start: mut before, end: mut found } = offsets;
+    while found - before > 1 {
         // Long steps could pass sound records between two damaged stretches.
-        let probe = damaged + (1 + (damaged - offsets.start) / 2).min((readable - damaged) / 2);
-        *(if is_readable(probe).await? { &mut readable } else { &mut damaged }) = probe;
+        let probe = before + (1 + (before - offsets.start) / 2).min((found - before) / 2);
+        *(if holds(probe).await? { &mut found } else { &mut before }) = probe;
     }
-    Ok(readable)
+    Ok(found)
 }
 
 fn with_end(part: HeadPart, end: i64) -> Result<(HeadPart, i64), CompactionError> {
@@ -258,6 +290,6 @@ async fn only_the_offsets_that_no_replica_can_read_are_dropped() {
     for end in [11, 12, 260, 99_999, 100_000] {
         let is_readable =
             |offset| std::future::ready(Ok::<_, ()>(offset >= end && !(510..70_000).contains(&offset)));
-        assert_eq!(readable_from(10..100_000, is_readable).await, Ok(end));
+        assert_eq!(first_offset_where(10..100_000, is_readable).await, Ok(end));
     }
 }

@@ -92,6 +92,8 @@ struct Wanted {
     backoff: Backoff,
     /// The node that has sent the last part.
     source: Option<NodeId>,
+    /// The last attempt to repair the clean section found no replica with its records.
+    is_beyond_repair: bool,
 }
 
 /// Takes requests for snapshot transfers, and responds to those of other nodes.
@@ -143,7 +145,13 @@ impl SnapshotTransfers {
             _ => {
                 wanted.insert(
                     group,
-                    Wanted { need, due: Instant::now(), backoff: RETRY_BACKOFF, source: None },
+                    Wanted {
+                        need,
+                        due: Instant::now(),
+                        backoff: RETRY_BACKOFF,
+                        source: None,
+                        is_beyond_repair: false,
+                    },
                 );
                 self.0.added.notify_one();
             }
@@ -183,6 +191,11 @@ impl SnapshotTransfers {
 
     pub(crate) fn wanted(&self) -> Vec<GroupId> {
         self.0.wanted.lock().keys().copied().collect()
+    }
+
+    /// The groups with a damaged clean section that no reachable replica has supplied.
+    pub(crate) fn beyond_repair(&self) -> Vec<GroupId> {
+        self.0.wanted.lock().iter().filter(|(_, it)| it.is_beyond_repair).map(|(group, _)| *group).collect()
     }
 
     pub(super) fn is_wanted(&self, group: GroupId) -> bool {
@@ -308,6 +321,7 @@ impl SnapshotTransfers {
             // Leaders and the repair of entries ask again by themselves.
             Some(known) if outcome.is_err() && is_retried => {
                 (known.due, known.source) = (Instant::now() + known.backoff.failed(), None);
+                known.is_beyond_repair = matches!(outcome, Err(CompactionError::NoSource));
             }
             _ => {
                 wanted.remove(&group);

@@ -1,8 +1,10 @@
 //! Damage in compacted partitions. Random faults mostly hit bytes that are dead already.
 
 use bytes::Bytes;
+use serde_json::json;
 
 use super::*;
+use crate::clients::damaged;
 use crate::clients::keyed::{self, Keyed, TABLE};
 use crate::witness::Path;
 
@@ -79,6 +81,32 @@ fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
         put(&world, &[("c", Some(&"-".repeat(5000)))]).await;
         world.machines[2].damage_bytes(MARKED.as_bytes());
         assert_eq!(keys_after_transfer(&world, &table, 2).await, ["a", "b", "c"]);
+    });
+}
+
+#[test]
+fn a_lagging_replica_supplies_its_part_of_a_page_that_the_plan_names_as_corrupt() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let table = table(&world).await;
+        put(&world, &[("a", Some("1"))]).await;
+        moves::stop(&mut world.machines[2]).await;
+        put(&world, &[("b", Some(MARKED))]).await;
+        put(&world, &[("c", Some("1"))]).await;
+        for place in 0..2 {
+            moves::stop(&mut world.machines[place]).await;
+            world.machines[place].damage_bytes(MARKED.as_bytes());
+        }
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        tokio::time::sleep(30 * SETTLED).await;
+        assert_eq!(lost_nodes::plan(&world, &[]).await["corrupt"], json!([[TABLE, 0]]));
+
+        damaged::drop_all(world.nodes.clone(), TABLE.to_owned()).await;
+        tokio::time::sleep(60 * SETTLED).await;
+        assert_eq!(lost_nodes::plan(&world, &[]).await["corrupt"], json!([]));
+        for place in 0..3 {
+            assert_eq!(offsets(&table, place).await, [0]);
+        }
     });
 }
 

@@ -20,7 +20,7 @@ async fn cluster<const N: usize>(replicas: [i32; N]) -> World {
     world
 }
 
-async fn plan(world: &World, lost: &[i32]) -> Value {
+pub(super) async fn plan(world: &World, lost: &[i32]) -> Value {
     world.machines[0]
         .admin_socket()
         .expect("it runs")
