@@ -1,6 +1,6 @@
 //! Checks that a recovery loses only what its plan has announced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use helix_raft::GroupId;
@@ -11,6 +11,8 @@ use super::{Inner, Path, Place, Witness};
 pub(super) struct Announced {
     /// The offsets that the operator has agreed to lose.
     losses: BTreeMap<GroupId, Vec<Range<u64>>>,
+    /// These groups have had no leader since the operator agreed to a loss.
+    awaiting_leader: BTreeSet<GroupId>,
     /// The offset after each group's last upload.
     uploaded: BTreeMap<GroupId, u64>,
     /// The operator has used a command that announces nothing.
@@ -19,9 +21,26 @@ pub(super) struct Announced {
     pub(super) has_lost_machines: bool,
 }
 
+impl Announced {
+    /// Whether the next election may lose the entry with this first offset. A plan forces an election, and no
+    /// takeover, if the node that has lost its copy can still vote.
+    pub(super) fn lets_election_lose(&self, group: GroupId, offset: Option<u64>) -> bool {
+        let is_announced = |offset| self.losses[&group].iter().any(|it| it.contains(&offset));
+        self.awaiting_leader.contains(&group) && offset.is_none_or(is_announced)
+    }
+
+    pub(super) fn note_leader(&mut self, group: GroupId) {
+        self.awaiting_leader.remove(&group);
+    }
+}
+
 impl Witness {
     pub(crate) fn announce_loss(&self, group: GroupId, offsets: Vec<Range<u64>>) {
-        self.inner.lock().announced.losses.entry(group).or_default().extend(offsets);
+        let announced = &mut self.inner.lock().announced;
+        if !offsets.is_empty() {
+            announced.awaiting_leader.insert(group);
+        }
+        announced.losses.entry(group).or_default().extend(offsets);
     }
 
     pub(crate) fn note_upload(&self, group: GroupId, end: u64) {

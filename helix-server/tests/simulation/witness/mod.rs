@@ -843,6 +843,7 @@ impl Inner {
 
     fn on_leader(&mut self, place: Place, group: GroupId, term: Term, me: ReplicaId) {
         self.seen.reach(Path::Election);
+        self.announced.note_leader(group);
         let leader = *self.leaders.entry((group, term)).or_insert(me);
         if leader != me {
             self.report_violation(format!("group {group}: {leader} and {me} both lead in {term}"));
@@ -905,6 +906,7 @@ impl Inner {
             let why_not = match others.find(|(_, replica)| holds(replica)) {
                 Some(((holder, _), _)) => format!("node {} holds", holder + 1),
                 None if is_damaged_pair || is_damaged || has_lost_machines => continue,
+                None if self.announced.lets_election_lose(group, logged.digest.base_offset()) => continue,
                 None if self.promises.synced && !forced => "was synced".to_owned(),
                 None if self.promises.may_shrink
                     && !(self.promises.may_lose || forced || is_alone || was_alone) =>
