@@ -148,12 +148,8 @@ impl ClusterImage {
         self.reassign(Reason::Nodes, &cancelled);
     }
 
-    pub(crate) fn can_drain(&self, node: NodeId) -> bool {
-        self.check_drain(node).is_ok()
-    }
-
     /// Internal topics shrink with the cluster.
-    fn check_drain(&self, node: NodeId) -> Result<(), String> {
+    pub(crate) fn check_drain(&self, node: NodeId) -> Result<(), String> {
         let remaining = self.staying_nodes().filter(|other| *other != node).count();
         if remaining == 0 {
             return Err("it is the last node: let another one join first".to_owned());

@@ -57,7 +57,10 @@ impl Execution {
             None => {
                 // The plan may have come from older metadata, so the operator may yet refuse.
                 if plan.partitions.iter().all(|it| self.was_shown(it)) {
-                    progress.remarks.extend(lost_nodes::replace(broker, &plan.lost).await.err());
+                    progress.remarks.extend(match lost_nodes::cancel_drain(broker, &plan.lost).await {
+                        None => lost_nodes::replace(broker, &plan.lost).await.err(),
+                        remark => remark,
+                    });
                 }
                 &plan.partitions
             }

@@ -7,7 +7,7 @@ use super::disks::starts;
 use super::moves::{move_to, settle, stop};
 use super::pairs::{lose_newest_segments, pair, writes};
 use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, write_values};
-use crate::clients::{damaged, producer};
+use crate::clients::{damaged, mover, producer};
 use crate::plan::{Extras, Plan, TOPIC};
 use crate::world::World;
 
@@ -66,6 +66,24 @@ fn the_longest_log_continues_after_most_nodes_are_lost() {
         recover(&world, &[3, 4, 5]).await;
         assert_eq!(readable(&world, VALUES).await, [true; 2]);
         assert_eq!(world.image().unwrap().brokers().count(), 2);
+    });
+}
+
+#[test]
+fn a_drain_that_needed_a_lost_node_is_cancelled() {
+    block_on(async {
+        let mut world = cluster([1, 2, 3, 4]).await;
+        kill(&mut world, &[5]);
+        settle().await;
+        while world.image().unwrap().staying_nodes().count() == 5 {
+            mover::drain(world.nodes.clone(), 3, false).await;
+            sleep(SETTLED).await;
+        }
+        recover(&world, &[5]).await;
+        settle().await;
+        let image = world.image().unwrap();
+        assert_eq!(Vec::from_iter(image.staying_nodes().map(|it| it.get())), [1, 2, 3, 4]);
+        assert_eq!(image.topic_named(TOPIC).unwrap().partitions[0].replicas.len(), 4);
     });
 }
 
