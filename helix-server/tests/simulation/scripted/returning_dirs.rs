@@ -7,6 +7,7 @@ use super::disks::starts;
 use super::log_dirs::{cluster, dir_of, put, repair, write};
 use super::moves::{move_to, settle, stop};
 use super::{SETTLED, block_on, leader, partition, readable, write_values};
+use crate::clients::mover;
 use crate::fleet::dir_path;
 use crate::machine::dirs::DirFault;
 use crate::plan::TOPIC;
@@ -115,7 +116,11 @@ fn an_accepted_copy_from_the_time_of_one_replica_does_not_lead_beside_the_others
         let mut world = one_replica().await;
         stop(&mut world.machines[0]).await;
         assert!(starts(&mut world, 0).await);
-        move_to(&world, [1, 2, 3]).await;
+        while !mover::reassign(&world.nodes, &(TOPIC.to_owned(), 0), Some(&[1, 2, 3])).await {}
+        // After a second, a checkpoint of the metadata would tell the node of the other replicas.
+        while world.image().unwrap().moves().iter().next().is_some() {
+            sleep(SETTLED / 100).await;
+        }
         world.harm_dir(0, 1, DirFault::Older);
         write_values(&world, &["a later value"]).await;
         world.machines[0].accept_dir(1);
