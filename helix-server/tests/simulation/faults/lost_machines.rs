@@ -56,8 +56,8 @@ impl Faults {
         }
     }
 
-    /// Some copy of the metadata must remain, at a level at which nodes can be removed. It must have every topic,
-    /// because the checks can't follow a group id that is given out again.
+    /// Some copy of the metadata must remain, at a level at which nodes can be removed. It must have
+    /// every topic, because the checks can't follow a group id that is given out again.
     fn can_continue_cluster(&self, world: &World, place: Place) -> bool {
         let machine = &world.machines[place];
         let Some(port) = machine.endpoint().get() else { return false };
