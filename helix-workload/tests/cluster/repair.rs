@@ -20,7 +20,9 @@ use helix_workload::wait;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::support::{OrPanic, TOPICS, TwoLoads, await_can_stop, start_cluster, variable};
+use crate::support::{
+    OrPanic, TOPICS, TwoLoads, await_can_stop, await_preferred_leaders, start_cluster, variable,
+};
 
 /// Small segments and a small cache, so that most reads use several files.
 const SETTINGS: [(&str, &str); 3] =
@@ -89,7 +91,8 @@ fn damaged_logs_are_repaired_from_other_replicas() {
     let seed: u64 = variable("HELIX_SEED", SmallRng::from_os_rng().random());
     line(&format!("HELIX_SEED={seed}"));
     let mut random = SmallRng::seed_from_u64(seed);
-    let mut cluster = start_cluster("repair", 3, &SETTINGS);
+    let mut cluster =
+        start_cluster("repair", 3, &[&SETTINGS[..], &[("helix.leader.return.delay.ms", "0")]].concat());
     let loads = TwoLoads::start(&cluster);
     let mut repaired = 0.0;
     for round in 1..=rounds {
@@ -113,6 +116,8 @@ fn damaged_logs_are_repaired_from_other_replicas() {
         cluster.start_node(victim).or_panic();
         cluster.await_node(victim, 3).or_panic();
         loads.await_in_sync(&mut cluster);
+        // Only a leader's log is read, and the victim may lose every election.
+        TOPICS.iter().for_each(|topic| await_preferred_leaders(&cluster, loads.client(), topic));
         read_everything(&loads, &cluster);
         // The repaired node and the third one must be able to serve everything.
         loads.mark_fault();

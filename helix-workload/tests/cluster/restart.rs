@@ -2,22 +2,12 @@
 //! and leads its partitions again afterwards.
 
 use helix_workload::client::{ClusterClient, TopicSpec};
-use helix_workload::cluster::{Cluster, DEADLINE};
-use helix_workload::wait;
+use helix_workload::cluster::DEADLINE;
 
-use crate::support::{OrPanic, PARTITIONS, await_can_stop, start_cluster};
+use crate::support::{OrPanic, PARTITIONS, await_can_stop, await_preferred_leaders, start_cluster};
 
 const TOPIC: &str = "orders";
 const UNREPLICATED: &str = "scratch";
-
-fn await_preferred_leaders(cluster: &Cluster, client: &ClusterClient) {
-    let led = wait::until("preferred leaders to lead", DEADLINE, || {
-        let view = client.view(TOPIC).map_err(|error| error.to_string())?;
-        let elsewhere = view.partitions.iter().filter(|one| one.leader != one.preferred_leader).count();
-        if elsewhere == 0 { Ok(()) } else { Err(format!("{elsewhere} partitions are led by others")) }
-    });
-    led.unwrap_or_else(|error| panic!("{error}\n{}", cluster.log_tails()));
-}
 
 #[test]
 fn nodes_that_can_stop_are_restarted_and_lead_their_partitions_again() {
@@ -36,7 +26,7 @@ fn nodes_that_can_stop_are_restarted_and_lead_their_partitions_again() {
         }
         cluster.start_node(node).or_panic();
         cluster.await_ready().or_panic();
-        await_preferred_leaders(&cluster, &client);
+        await_preferred_leaders(&cluster, &client, TOPIC);
     }
     cluster.check_alive().or_panic();
 }

@@ -85,6 +85,16 @@ pub(crate) fn await_can_stop(cluster: &Cluster, node: u32, expected: u16) -> Str
     answer.unwrap_or_else(|error| panic!("{error}\n{}", cluster.log_tails()))
 }
 
+/// Takes at least `helix.leader.return.delay.ms` after a restart.
+pub(crate) fn await_preferred_leaders(cluster: &Cluster, client: &ClusterClient, topic: &str) {
+    let led = wait::until("preferred leaders to lead", DEADLINE, || {
+        let view = client.view(topic).map_err(|error| error.to_string())?;
+        let elsewhere = view.partitions.iter().filter(|one| one.leader != one.preferred_leader).count();
+        if elsewhere == 0 { Ok(()) } else { Err(format!("{elsewhere} partitions are led by others")) }
+    });
+    led.unwrap_or_else(|error| panic!("{error}\n{}", cluster.log_tails()));
+}
+
 /// Two loads at once; a failed or lost message of either ends the test.
 pub(crate) struct TwoLoads(two_loads::TwoLoads);
 
