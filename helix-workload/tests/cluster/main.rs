@@ -15,6 +15,7 @@ mod hostile_input;
 mod idle_cost;
 mod leader_kill;
 mod lost_disk;
+mod lost_machines;
 mod pauses;
 mod recover;
 mod repair;

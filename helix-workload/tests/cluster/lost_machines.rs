@@ -1,0 +1,124 @@
+//! Three of five machines are lost for good. One `cluster recover --execute` makes every partition writable,
+//! and loses exactly what its plan has announced.
+//!
+//! `HELIX_PARTITIONS` sets the number of partitions (default 30).
+
+use std::collections::BTreeMap;
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+use helix_workload::client::{ClusterClient, TopicSpec};
+use helix_workload::cluster::{Cluster, DEADLINE};
+use helix_workload::progress::line;
+use helix_workload::reader::{self, Range, ReadCounters};
+use helix_workload::wait;
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use serde_json::Value;
+
+use crate::support::{OrPanic, start_cluster, variable};
+
+const TOPIC: &str = "orders";
+const LOST: [u32; 3] = [3, 4, 5];
+/// Long enough for ten thousand partitions on a small machine.
+const STEP_DEADLINE: Duration = Duration::from_secs(300);
+
+/// The values of each partition, in the order of their offsets.
+type Contents = BTreeMap<i32, Vec<String>>;
+
+/// Appends `value` to every partition, and checks that each then has exactly what is `expected`.
+fn append_everywhere(bootstrap: &str, value: &str, expected: &mut Contents) {
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", bootstrap)
+        .set("enable.idempotence", "true")
+        .create()
+        .or_panic();
+    for (partition, values) in expected.iter_mut() {
+        let record = BaseRecord::<(), str>::to(TOPIC).partition(*partition).payload(value);
+        producer.send(record).map_err(|(error, _)| error).or_panic();
+        values.push(value.to_owned());
+    }
+    producer.flush(STEP_DEADLINE).or_panic();
+
+    let range_of = |(partition, values): (&i32, &Vec<String>)| Range {
+        partition: *partition,
+        start: 0,
+        end: values.len() as u64,
+    };
+    let (ranges, mut found) = (Vec::from_iter(expected.iter().map(range_of)), Contents::new());
+    let collect = |partition, _, value: &[u8]| {
+        found.entry(partition).or_default().push(String::from_utf8_lossy(value).into_owned());
+    };
+    reader::read(bootstrap, TOPIC, &ranges, &ReadCounters::default(), collect).or_panic();
+    for (partition, values) in expected.iter() {
+        assert_eq!(found.get(partition), Some(values), "partition {partition}");
+    }
+}
+
+fn recover(cluster: &Cluster, arguments: &[&str]) -> Output {
+    let lost = LOST.map(|node| node.to_string()).join(",");
+    let mut command = Command::new(cluster.binary());
+    command.args(["cluster", "recover", "--json", "--http", &cluster.http_address(1), "--lost", &lost]);
+    command.args(arguments).output().or_panic()
+}
+
+/// The first plan in which no node hears a lost one, and no lost one is still thought to lead.
+fn await_plan(cluster: &Cluster) -> Value {
+    let plan = wait::until("a plan that can be carried out", DEADLINE, || {
+        let asked = Instant::now();
+        let plan: Value = serde_json::from_slice(&recover(cluster, &[]).stdout).or_panic();
+        if plan["is_early"] == true || plan["heard"].as_object().is_none_or(|it| !it.is_empty()) {
+            return Err(format!("the lost nodes were heard lately: {}", plan["heard"]));
+        }
+        line(&format!("the command took {:.2?} for the plan", asked.elapsed()));
+        Ok(plan)
+    });
+    plan.unwrap_or_else(|error| panic!("{error}\n{}", cluster.log_tails()))
+}
+
+/// The partitions that may lose records, each with the first offset of the loss.
+fn announced_losses(plan: &Value) -> BTreeMap<i32, usize> {
+    let partitions = plan["partitions"].as_array().expect("a plan has partitions");
+    let losing = partitions.iter().filter(|it| it["topic"] == TOPIC && it["loss"] != "none");
+    let loss_of = |it: &Value| {
+        let from =
+            it["loss"]["unknown"]["from"].as_u64().unwrap_or_else(|| panic!("nothing is corrupt: {it}"));
+        (it["partition"].as_i64().expect("a partition has a number") as i32, from as usize)
+    };
+    losing.map(loss_of).collect()
+}
+
+#[test]
+fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
+    let partitions: u32 = variable("HELIX_PARTITIONS", 30);
+    let mut cluster = start_cluster("lost-machines", 5, &[]);
+    let client = ClusterClient::new(&cluster.bootstrap()).or_panic();
+    client.ensure_topic(&TopicSpec::new(TOPIC, partitions, Some(3)), STEP_DEADLINE).or_panic();
+    let mut expected = Contents::from_iter((0..partitions as i32).map(|partition| (partition, Vec::new())));
+    append_everywhere(&cluster.bootstrap(), "before", &mut expected);
+
+    cluster.kill_all(&LOST).or_panic();
+    let lost_at = Instant::now();
+    let losses = announced_losses(&await_plan(&cluster));
+    let emptied = losses.values().filter(|from| **from == 0).count();
+    line(&format!(
+        "{:.2?} after the fault: {} of {partitions} partitions may lose records, {emptied} of them all",
+        lost_at.elapsed(),
+        losses.len()
+    ));
+    assert!(0 < emptied && emptied < losses.len(), "some partitions have no copy left, and others one");
+
+    let executed = recover(&cluster, &["--execute", "--yes"]);
+    assert!(
+        executed.status.success(),
+        "{}\n{}",
+        String::from_utf8_lossy(&executed.stderr),
+        cluster.log_tails()
+    );
+    line(&format!("{:.2?} after the fault: the command has ended", lost_at.elapsed()));
+    for (partition, from) in losses {
+        expected.get_mut(&partition).expect("the plan names existing partitions").truncate(from);
+    }
+    append_everywhere(&[1, 2].map(|node| cluster.kafka_address(node)).join(","), "after", &mut expected);
+    cluster.check_alive().or_panic();
+}
