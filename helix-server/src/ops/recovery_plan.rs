@@ -48,6 +48,8 @@ pub(crate) struct Plan {
     pub(crate) partitions: Vec<GroupPlan>,
     /// The partitions that have a leader, but also records that no running replica has intact.
     pub(crate) corrupt: BTreeSet<(String, i32)>,
+    /// The running nodes that must stay in place of the lost ones, although they are being drained.
+    pub(crate) cancelled_drains: BTreeSet<NodeId>,
     /// The partitions that have a replica on a lost node.
     pub(crate) reassigned: usize,
     /// Those of them for which too few nodes remain.

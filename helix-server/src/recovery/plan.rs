@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{history, survey};
 use crate::broker::Broker;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::controller::internal_topics::is_coordinated;
 use crate::controller::levels;
 use crate::controller::recovery_rules::{Facts, Holder, Replica, Stored, Survey};
 use crate::coordinator::node_call::Callee;
@@ -86,7 +87,7 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
     partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
     let metadata = metadata.map(|facts| group_plan("", 0, METADATA_GROUP, &facts));
     let plan =
-        Plan { metadata, partitions, corrupt: cluster.corrupt_partitions(), ..cluster.of_lost_nodes() };
+        Plan { metadata, partitions, corrupt: cluster.corrupt_partitions(), ..cluster.of_lost_nodes(broker) };
     Plan { closed_nodes: closed_nodes(broker, &plan), ..plan }
 }
 
@@ -221,16 +222,39 @@ impl<'a> Cluster<'a> {
         Facts { holders: self.nodes.iter().map(holder).collect(), ..Facts::default() }
     }
 
-    fn of_lost_nodes(&self) -> Plan {
+    fn of_lost_nodes(&self, broker: &Broker) -> Plan {
         let lost = BTreeSet::from_iter(self.nodes.iter().copied().filter(|node| self.lost.contains(node)));
         let heard = lost.iter().filter_map(|node| Some((*node, self.heard_by(*node)?))).collect();
         let mut outages = self.down.values().flatten().filter(|(node, _)| lost.contains(node));
         let is_early = outages.any(|(_, length)| *length < LOST_AFTER);
-        let remaining = self.image.staying_nodes().filter(|node| !lost.contains(node)).count();
+        let staying = self.image.staying_nodes().filter(|node| !lost.contains(node)).count();
+        let cancelled_drains = self.needed_leavers(broker, &lost, staying);
+        let remaining = staying + cancelled_drains.len();
         let all = self.image.topics().flat_map(|topic| &topic.partitions);
         let affected =
             Vec::from_iter(all.filter(|it| self.image.holders(it).any(|it| lost.contains(&it.node))));
         let with_fewer_replicas = affected.iter().filter(|it| it.replicas.len() > remaining).count();
-        Plan { lost, heard, is_early, reassigned: affected.len(), with_fewer_replicas, ..Plan::default() }
+        Plan {
+            lost,
+            heard,
+            is_early,
+            cancelled_drains,
+            reassigned: affected.len(),
+            with_fewer_replicas,
+            ..Plan::default()
+        }
+    }
+
+    /// The draining nodes without which a partition can't keep its number of replicas. Internal topics shrink
+    /// with the cluster.
+    fn needed_leavers(&self, broker: &Broker, lost: &BTreeSet<NodeId>, staying: usize) -> BTreeSet<NodeId> {
+        if lost.is_empty() {
+            return BTreeSet::new();
+        }
+        let partitions = self.image.topics().filter(|it| !is_coordinated(it)).flat_map(|it| &it.partitions);
+        let needed = partitions.map(|it| it.replicas.len()).max().unwrap_or(1);
+        let can_stay =
+            |node: &NodeId| self.image.is_draining(*node) && !lost.contains(node) && broker.is_running(*node);
+        self.image.brokers().map(|it| it.node).filter(can_stay).take(needed.saturating_sub(staying)).collect()
     }
 }

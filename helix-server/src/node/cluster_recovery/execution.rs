@@ -57,9 +57,9 @@ impl Execution {
             None => {
                 // The plan may have come from older metadata, so the operator may yet refuse.
                 if plan.partitions.iter().all(|it| self.was_shown(it)) {
-                    progress.remarks.extend(match lost_nodes::cancel_drain(broker, &plan.lost).await {
+                    progress.remarks.extend(match plan.cancelled_drains.first() {
                         None => lost_nodes::replace(broker, &plan.lost).await.err(),
-                        remark => remark,
+                        Some(node) => Some(lost_nodes::cancel_drain(broker, *node).await),
                     });
                 }
                 &plan.partitions

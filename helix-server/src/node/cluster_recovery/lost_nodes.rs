@@ -7,33 +7,18 @@ use crate::broker::Broker;
 use crate::broker::planning::SUBMIT_TIMEOUT;
 use crate::controller::commands::MetadataCommand;
 use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::is_coordinated;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 
 /// Cancels a drain that needed the lost nodes as its targets, and returns a remark about it. It could never
 /// end, and would keep the lost nodes in the cluster.
-pub(super) async fn cancel_drain(broker: &Broker, lost: &BTreeSet<NodeId>) -> Option<String> {
-    let image = broker.image();
-    if lost.is_empty() || has_enough_nodes(&image, lost) {
-        return None;
-    }
-    let can_stay =
-        |node: &NodeId| image.is_draining(*node) && !lost.contains(node) && broker.is_running(*node);
-    let node = image.brokers().map(|it| it.node).find(can_stay)?;
+pub(super) async fn cancel_drain(broker: &Broker, node: NodeId) -> String {
     let cancel = MetadataCommand::SetNode { node, state: NodeState::Joining };
-    Some(match broker.controller().submit(cancel, SUBMIT_TIMEOUT).await {
+    match broker.controller().submit(cancel, SUBMIT_TIMEOUT).await {
         Ok(_) => format!("the drain of node {node} is cancelled, because too few nodes would remain"),
         Err(error) => format!("can't cancel the drain of node {node}: {error}"),
-    })
-}
-
-/// Whether every partition can keep its number of replicas. Internal topics shrink with the cluster.
-fn has_enough_nodes(image: &ClusterImage, lost: &BTreeSet<NodeId>) -> bool {
-    let remaining = image.staying_nodes().filter(|node| !lost.contains(node)).count();
-    let mut partitions = image.topics().filter(|it| !is_coordinated(it)).flat_map(|it| &it.partitions);
-    remaining > 0 && partitions.all(|it| it.replicas.len() <= remaining)
+    }
 }
 
 /// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so

@@ -79,7 +79,7 @@ fn a_drain_that_needed_a_lost_node_is_cancelled() {
             mover::drain(world.nodes.clone(), 3, false).await;
             sleep(SETTLED).await;
         }
-        recover(&world, &[5]).await;
+        assert_eq!(recover(&world, &[5]).await["cancelled_drains"], json!([3]));
         settle().await;
         let image = world.image().unwrap();
         assert_eq!(Vec::from_iter(image.staying_nodes().map(|it| it.get())), [1, 2, 3, 4]);

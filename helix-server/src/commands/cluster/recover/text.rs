@@ -35,10 +35,16 @@ pub(super) fn of_plan(plan: &Plan) -> String {
             counted(plan.reassigned, "partition")
         );
     }
+    if !plan.cancelled_drains.is_empty() {
+        text += &format!(
+            "It cancels the drain of {}, because too few nodes would remain.\n",
+            nodes(&plan.cancelled_drains)
+        );
+    }
     if plan.with_fewer_replicas > 0 {
         text += &format!(
-            "Too few nodes remain, so {} of them continue with fewer replicas.\n",
-            plan.with_fewer_replicas
+            "Too few nodes remain, so {} will have fewer replicas.\n",
+            counted(plan.with_fewer_replicas, "partition")
         );
     }
     if !plan.closed_nodes.is_empty() {
