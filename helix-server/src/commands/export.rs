@@ -1,7 +1,8 @@
 //! `helix-server export`.
 
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -53,7 +54,7 @@ impl ExportArgs {
                 if self.partition.is_none() {
                     let found = counted(logs.len(), "partition");
                     warn(&format!(
-                        "this directory has {found} of the topic; export any others from their directories"
+                        "this directory has {found} of the topic; if it has more, export them from their directories"
                     ));
                 }
             }
@@ -106,7 +107,11 @@ fn print_records(logs: &[StoredLog], output: &mut Output) -> Result<Vec<String>,
 
 /// Returns a line for each corrupt entry and each transaction without an outcome.
 fn write_files(logs: &[StoredLog], folder: &Path, output: &mut Output) -> Result<Vec<String>, Failure> {
-    fs::create_dir_all(folder).map_err(|error| format!("can't create {}: {error}", folder.display()))?;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .map_err(|error| format!("can't create {}: {error}", folder.display()))?;
     let logs = Vec::from_iter(logs.iter().filter(|log| !log.offsets.is_empty()));
     let (mut table, mut problems, mut status) =
         (Table::new(&["topic", "partition", "file"]), Vec::new(), StatusLine::late());
@@ -135,15 +140,21 @@ fn file_name(StoredLog { records, last_term, offsets, .. }: &StoredLog) -> Strin
 
 /// A file has its name only once it is complete.
 fn write_file(log: &StoredLog, path: &Path) -> io::Result<Doubts> {
-    let unfinished = path.with_extension("part");
-    let mut out = BufWriter::new(File::create(&unfinished)?);
+    let unfinished = path.with_extension(format!("{}.part", std::process::id()));
+    // The error of the write is the one to report.
+    write_and_rename(log, &unfinished, path).inspect_err(|_| drop(fs::remove_file(&unfinished)))
+}
+
+fn write_and_rename(log: &StoredLog, unfinished: &Path, path: &Path) -> io::Result<Doubts> {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(unfinished)?;
+    let mut out = BufWriter::new(file);
     let doubts = log.records.export(&mut out)?;
     out.flush()?;
     out.get_ref().sync_all()?;
     // A corrupt copy must not replace the export of an intact one.
     let is_worse = !doubts.unreadable.is_empty()
-        && fs::metadata(path).is_ok_and(|it| fs::metadata(&unfinished).is_ok_and(|new| new.len() < it.len()));
-    if is_worse { fs::remove_file(&unfinished) } else { fs::rename(&unfinished, path) }.map(|()| doubts)
+        && fs::metadata(path).is_ok_and(|it| fs::metadata(unfinished).is_ok_and(|new| new.len() < it.len()));
+    if is_worse { fs::remove_file(unfinished) } else { fs::rename(unfinished, path) }.map(|()| doubts)
 }
 
 fn describe(log: &StoredLog, doubts: &Doubts) -> Vec<String> {
@@ -151,15 +162,16 @@ fn describe(log: &StoredLog, doubts: &Doubts) -> Vec<String> {
     let snapshot = log
         .lacks_snapshot
         .then(|| format!("{name}: the start of its log is corrupt, so any compacted records are left out"));
+    let ranges =
+        Vec::from_iter(doubts.unreadable.iter().map(|it| format!("{}..{}", it.start, it.end.max(it.start))));
     let unreadable =
-        offsets(&doubts.unreadable).map(|at| format!("{name}: an entry at offset {at} could not be read"));
-    let undecided = offsets(&doubts.undecided)
+        first_of(&ranges).map(|at| format!("{name}: the entries of offsets {at} could not be read"));
+    let undecided = first_of(&doubts.undecided)
         .map(|at| format!("{name}: the transaction from offset {at} is exported, but may have been aborted"));
     [snapshot, unreadable, undecided].into_iter().flatten().collect()
 }
 
-/// Names the first of them.
-fn offsets(all: &[i64]) -> Option<String> {
+fn first_of(all: &[impl ToString]) -> Option<String> {
     let mut named = Vec::from_iter(all.iter().take(MAX_NAMED_OFFSETS).map(ToString::to_string));
     named.extend((all.len() > named.len()).then(|| format!("and {} more", all.len() - named.len())));
     (!all.is_empty()).then(|| named.join(", "))

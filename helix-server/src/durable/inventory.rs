@@ -27,6 +27,16 @@ pub fn find_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss
     inspect::find_loss(wal, &NoteFile::read(directory, FILE)?)
 }
 
+/// Like [`find_loss`], but it also trusts an inventory whose state file is missing or corrupt.
+pub(crate) fn find_possible_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss>> {
+    match whole_file::read(directory, STATE_FILE) {
+        Ok(Some(stored)) if state::NodeState::decode(&stored).is_ok() && !state::keeps_inventory(&stored) => {
+            Ok(None)
+        }
+        _ => inspect::find_loss(wal, &NoteFile::read(directory, FILE)?),
+    }
+}
+
 /// An earlier release may have run since the inventory was written.
 fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
     match whole_file::read(directory, STATE_FILE)? {

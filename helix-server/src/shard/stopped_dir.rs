@@ -15,6 +15,7 @@ use helix_wal::{LogIndex, OpenError, ReadError, ReadLimit, Recovered, RecoveredG
 use super::checkpoint::{GroupCheckpoint, stored_section};
 use crate::controller::image::ClusterImage;
 use crate::controller::machine::MetadataMachine;
+use crate::durable::inventory;
 use crate::durable::layout::WAL_DIRECTORY;
 use crate::durable::partition_names::{self, PartitionName, PartitionNames};
 use crate::entry::{self, Command, EntryTag, ToRaft, ToWal};
@@ -55,7 +56,10 @@ impl StoppedDir {
             io::Error::new(error.kind(), format!("can't read its folder {WAL_DIRECTORY}: {error}"))
         })?);
         // A corrupt state file or inventory must not keep the records from the operator.
-        let loss = crate::durable::inventory::find_loss(&root, &*log).ok().flatten();
+        let loss = match inventory::find_possible_loss(&root, &*log) {
+            Ok(loss) => loss.map(|loss| loss.to_string()),
+            Err(error) => Some(format!("can't check whether segments are missing: {error}")),
+        };
         let options =
             WalOptions { segment_bytes: SEGMENT_BYTES, trust_unsynced: true, ..WalOptions::default() };
         let (wal, recovered) = Wal::open_stepped(log, options).map_err(|error| match error {
@@ -66,7 +70,7 @@ impl StoppedDir {
         })?;
         let lost_ends =
             wal.lost_ends(&recovered)?.map(|_| "corruption may have destroyed the newest records");
-        let doubt = loss.map(|loss| loss.to_string()).or(lost_ends.map(str::to_owned));
+        let doubt = loss.or(lost_ends.map(str::to_owned));
         let mut dir = Self { wal, recovered, names: partition_names::load(&root)?, doubt };
         if !dir.knows_all_names() {
             dir.add_names(&dir.metadata());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -38,8 +39,8 @@ pub(crate) struct Salvage {
 /// What an export could not settle.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Doubts {
-    /// The offsets at or after which something was unreadable.
-    pub(crate) unreadable: Vec<i64>,
+    /// The offsets of what was unreadable. A range is empty if no record is missing there.
+    pub(crate) unreadable: Vec<Range<i64>>,
     /// The first offsets of the exported transactions whose marker is missing, or may have been unreadable.
     pub(crate) undecided: Vec<i64>,
 }
@@ -64,7 +65,9 @@ impl Salvage {
             let place = (header.producer_id, header.base_offset);
             let last = aborted.range((header.producer_id, 0)..=place).next_back();
             if !header.is_control() && last.is_none_or(|(_, end)| *end < header.base_offset) {
-                unreadable.extend((!self.export_batch(batch, out)?).then_some(header.base_offset));
+                unreadable.extend(
+                    (!self.export_batch(batch, out)?).then_some(header.base_offset..header.next_offset()),
+                );
             }
             Ok(())
         })?;
@@ -123,24 +126,29 @@ impl Salvage {
         Ok((aborted, after_gap.into_iter().chain(open.into_values()).collect()))
     }
 
-    /// Skips damaged entries. Returns for each of them the offset after the batch before it.
+    /// Skips damaged entries. Returns the offsets between the batches around them.
     fn for_each_batch(
         &self,
         section: &CleanSection,
         mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
-    ) -> io::Result<Vec<i64>> {
-        let (mut damaged, mut next_offset) = (Vec::new(), self.log_start());
+    ) -> io::Result<Vec<Range<i64>>> {
+        let (mut damaged, mut next_offset, mut is_in_gap) = (Vec::new(), self.log_start(), false);
         for group in section.segments.iter().map(|segment| segment.id.group()).chain([self.group.to_wal()]) {
             self.scan(group, |batch| {
                 let Some(batch) = batch else {
-                    damaged.push(next_offset);
+                    is_in_gap = true;
                     return Ok(());
                 };
                 let header = BatchHeader::parse(batch).map_err(io::Error::other)?;
+                if std::mem::take(&mut is_in_gap) {
+                    damaged.push(next_offset..header.base_offset);
+                }
                 next_offset = header.next_offset();
                 visit(&header, batch)
             })?;
         }
+        let end = self.wal.bounds(self.group.to_wal()).map_or(next_offset, |it| it.next_offset.0 as i64);
+        damaged.extend(is_in_gap.then_some(next_offset..end));
         Ok(damaged)
     }
 

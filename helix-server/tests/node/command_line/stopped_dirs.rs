@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -66,10 +67,22 @@ async fn a_directory_that_a_node_refuses_is_exported_and_stays_unchanged() {
 
     let (cluster, folder) = (Cluster::start(&[]).await, tempfile::tempdir().unwrap());
     let written = export(directory.path(), &["--json", "--to", folder.path().to_str().unwrap()]).json();
+    let mode = fs::metadata(written[0]["file"].as_str().unwrap()).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
     cluster.run("topics create orders").ok();
     let lines = fs::read_to_string(written[0]["file"].as_str().unwrap()).unwrap();
     cluster.run_with("produce orders --input json", &lines).ok();
     assert_eq!(cluster.run("consume orders").ok(), "second\nthird\nfourth\n");
+}
+
+#[tokio::test]
+async fn an_export_notices_a_missing_segment_also_without_the_state_file() {
+    let directory = stopped_node().await;
+    fs::remove_file(directory.path().join("state")).unwrap();
+    let has_records = |bytes: &[u8]| bytes.windows(6).any(|it| it == b"fourth");
+    let (segment, _) = files(directory.path()).into_iter().find(|(_, bytes)| has_records(bytes)).unwrap();
+    fs::remove_file(segment).unwrap();
+    assert_has(export(directory.path(), &[]).failure(), "some records are missing or in doubt");
 }
 
 #[tokio::test]
@@ -83,5 +96,5 @@ async fn an_export_passes_a_corrupt_record_and_says_so() {
     }
     let ran = export(directory.path(), &["--topic", "orders"]);
     assert_eq!((ran.succeeded, values(&ran.out)), (false, vec!["second".to_owned(), "fourth".to_owned()]));
-    assert_has(ran.errors, "orders-0: an entry at offset 2 could not be read");
+    assert_has(ran.errors, "orders-0: the entries of offsets 2..3 could not be read");
 }
