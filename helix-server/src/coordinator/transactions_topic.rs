@@ -32,6 +32,13 @@ fn retention(broker: &Broker) -> Retention {
     }
 }
 
+fn was_forced(broker: &Broker) -> bool {
+    let image = broker.image();
+    let mut partitions =
+        image.topic_named(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|it| image.takeovers().of(it.group).is_some_and(|last| last.forced))
+}
+
 impl TransactionCoordinators {
     pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
@@ -39,6 +46,7 @@ impl TransactionCoordinators {
         let budgets = limits.budgets();
         let new_machine = move |epoch, connections| {
             Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
+                .with_lost_ends(was_forced(&machine_broker))
         };
         let deliver: Deliver<Transactions> =
             Arc::new(move |Markers { id, marker, members, has_timed_out }| {

@@ -171,6 +171,14 @@ impl Partition {
         self.view.set_leadership(Leadership { epoch: self.numbering.epoch_of(term), serving: true });
     }
 
+    /// An operator has forced the log to continue in this term, perhaps without its newest entries.
+    pub(crate) fn note_forced_takeover(&self, term: Term) {
+        let (epochs, epoch) = (self.view.epochs(), self.numbering.epoch_of(term));
+        let first_later = epochs.entries().iter().find(|it| it.epoch >= epoch);
+        self.view.transactions().cut_at =
+            first_later.map_or(self.view.high_watermark(), |it| it.start_offset);
+    }
+
     /// Stops serving clients: this replica does not lead. Waiting requests fail; their batches may or may not
     /// commit.
     pub fn stop_serving(&mut self, term: Term) {

@@ -183,6 +183,8 @@ pub(crate) struct Transactions {
     /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
     /// marker is late even if the producer was forgotten in between.
     permitted: HashMap<i64, u64>,
+    /// A forced takeover has cut the log at this offset, so transactions from before may have lost their markers.
+    pub(super) cut_at: i64,
 }
 
 impl Transactions {
@@ -299,6 +301,10 @@ impl Transactions {
         match (header.is_transactional(), standing.open) {
             (false, None) => Ok(()),
             (true, _) if permission.is_some_and(is_over) => Err(TransactionRefusal::Unconfirmed),
+            // The batch may begin the next transaction, whose commit would then include aborted records.
+            (true, Some(open)) if self.is_open(header.producer()) && open.first_offset < self.cut_at => {
+                Err(TransactionRefusal::NotJoined)
+            }
             (true, Some(_)) if self.is_open(header.producer()) => Ok(()),
             (true, None) if permission.is_some() => Ok(()),
             // With a permission, the open transaction has a marker. This leader may be deposed, and not know

@@ -60,6 +60,9 @@ impl Shard {
         replica.announced = Some(status.term);
         self.context.env.show(group, &Event::Serving { term: status.term });
         if let Machine::Partition(partition) = &mut replica.machine {
+            if let Some(takeover) = self.context.image.load().takeovers().of(group).filter(|it| it.forced) {
+                partition.note_forced_takeover(takeover.term);
+            }
             partition.start_serving(status.term);
         } else {
             info!(term = %status.term, "this node leads the cluster's metadata");

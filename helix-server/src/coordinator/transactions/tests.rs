@@ -164,6 +164,22 @@ fn the_first_protocol_keeps_its_epoch_and_checks_partitions() {
 }
 
 #[test]
+fn after_a_forced_takeover_an_open_transaction_can_end_but_not_grow() {
+    for (was_forced, begins_another, expected) in
+        [(true, true, (1, false)), (true, false, (0, true)), (false, true, (0, true))]
+    {
+        let (mut world, producer) = World::at(0);
+        world.ask(join(producer, 0, true)).unwrap();
+        world.machine.epoch += helix_raft::TAKEOVER_TERMS as i32;
+        world.fail_over();
+        world.machine.may_have_lost_ends = was_forced;
+        let _joined = world.ask(join(producer, 0, begins_another));
+        assert_eq!(world.ask(end(producer, true, false)), if expected.1 { Ok(producer) } else { FENCED });
+        assert_eq!(world.outcomes(), [expected]);
+    }
+}
+
+#[test]
 fn the_second_protocol_raises_the_epoch_once_for_each_end() {
     let (mut world, producer) = World::at(0);
     world.ask(join(producer, 0, true)).unwrap();

@@ -379,3 +379,16 @@ async fn damage_hides_only_the_old_transaction_whose_marker_it_has_taken() {
     };
     assert_eq!([0..1, 2..8, 6..8].map(read), [Some((1, vec![0])), Some((3, vec![3])), None]);
 }
+
+#[test]
+fn a_transaction_that_was_open_at_a_forced_takeover_takes_no_more_records() {
+    let mut leader = Leader::new();
+    let first = [leader.record(A, 0, Some(1))];
+    assert_eq!(leader.offsets(first), [Ok(0)]);
+    leader.0.note_forced_takeover(Term(TERM.0 + 1));
+    let later = [leader.record(B, 0, Some(1)), leader.record(B, 1, None), leader.record(A, 1, None)];
+    assert_eq!(leader.offsets(later), [Ok(1), Ok(2), refused(TransactionRefusal::NotJoined)]);
+    let next =
+        [leader.marker(NEXT_A, 2, false), leader.record(NEXT_A, 0, Some(3)), leader.record(NEXT_A, 1, None)];
+    assert_eq!(leader.offsets(next), [Ok(3), Ok(4), Ok(5)]);
+}

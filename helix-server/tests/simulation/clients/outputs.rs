@@ -188,6 +188,10 @@ impl Outputs {
             .any(|it| self.ledger.has_lost(&it))
     }
 
+    pub(crate) fn was_forced(&self) -> bool {
+        self.ledger.witness().seen().count(Path::ForcedTakeover) > 0
+    }
+
     pub(crate) async fn lost(&self) {
         while !self.has_lost() {
             // The witness has no notification for this.

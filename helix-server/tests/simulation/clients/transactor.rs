@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use helix_server::partition::batch::Producer;
 use helix_server::watch;
-use kafka_protocol::ResponseError::{self, ConcurrentTransactions, InvalidProducerEpoch, ProducerFenced};
+use kafka_protocol::ResponseError::{
+    self, ConcurrentTransactions, InvalidProducerEpoch, InvalidTxnState, ProducerFenced, TransactionAbortable,
+};
 use kafka_protocol::messages::{
     AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ApiKey, EndTxnResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, InitProducerIdResponse, OffsetFetchResponse, ProduceResponse,
@@ -258,6 +260,9 @@ impl Transactor {
     fn give_up(&self, key: ApiKey, error: ResponseError) -> Broken {
         match error {
             ProducerFenced | InvalidProducerEpoch => self.outputs.reach(Path::ProducerFenced),
+            // The partition can't know whether it has lost the end of this transaction.
+            TransactionAbortable | InvalidTxnState if key == ApiKey::Produce && self.outputs.was_forced() => {
+            }
             _ => self.outputs.report(&format!("{:?} gets {error:?} for {key:?}", self.sender)),
         }
         Broken
