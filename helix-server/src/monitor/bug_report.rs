@@ -9,10 +9,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::api::Services;
 use crate::config::effective;
+use crate::config::listeners::ListenerConfig;
 use crate::controller::levels;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
 use crate::recovery::plan::{self, Patience};
+use crate::recovery::survey;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const READINESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,14 +24,18 @@ pub(crate) type Files = BTreeMap<String, String>;
 
 pub(crate) async fn of_cluster(services: &Services) -> Files {
     let (broker, nothing_lost) = (&*services.broker, BTreeSet::new());
+    let down = BTreeMap::from_iter(survey::down_nodes(broker));
     let ask = async |node: NodeId| {
         let files = match node == broker.node() {
             true => timeout(NODE_TIMEOUT, of_this_node(services)).await.ok(),
-            false if broker.is_running(node) => Callee::new(broker, node).bug_report(NODE_TIMEOUT).await,
+            false if !down.contains_key(&node) => Callee::new(broker, node).bug_report(NODE_TIMEOUT).await,
             false => None,
         };
         let why = "The node is down, is stuck, or runs an earlier release.\n";
-        let files = files.unwrap_or_else(|| [("missing.txt".to_owned(), why.to_owned())].into());
+        let files = files.unwrap_or_else(|| {
+            [("missing.txt".to_owned(), why.to_owned()), ("events.jsonl".to_owned(), events(services, node))]
+                .into()
+        });
         files.into_iter().map(move |(name, text)| (format!("node-{node}/{name}"), text))
     };
     let nodes = Vec::from_iter(levels::nodes(&broker.parts.founded, &broker.image()).into_iter().map(ask));
@@ -70,15 +76,35 @@ pub(crate) async fn of_this_node(services: &Services) -> Files {
         "conditions": broker.health().view().own.findings,
         "metadata_index": broker.metadata_index(),
     });
-    let events = services.journal.lock().excerpt(Some((broker.node(), 0)), broker.env().unix_ms()).events;
     let files = [
         ("version.txt", format!("{} ({})\n", env!("CARGO_PKG_VERSION"), env!("BUILT_FROM"))),
         ("settings.txt", settings(services)),
         ("health.json", format!("{health:#}\n")),
-        ("events.jsonl", events.iter().map(|event| format!("{}\n", json!(event))).collect()),
+        ("events.jsonl", events(services, broker.node())),
+        ("listeners.json", listeners(&broker.live_config().started().listeners)),
         ("metrics.txt", std::sync::Arc::clone(broker.metrics()).scrape().await),
     ];
     files.into_iter().map(|(name, text)| (name.to_owned(), text)).collect()
+}
+
+/// Those of another node are the copies that this one has.
+fn events(services: &Services, node: NodeId) -> String {
+    let excerpt = services.journal.lock().excerpt(Some((node, 0)), services.broker.env().unix_ms());
+    excerpt.events.iter().map(|event| format!("{}\n", json!(event))).collect()
+}
+
+/// Their own settings can have passwords, so this names only what they ask of clients.
+fn listeners(all: &[ListenerConfig]) -> String {
+    let describe = |it: &ListenerConfig| {
+        json!({
+            "name": it.name,
+            "protocol": it.protocol.name(),
+            "listen": it.listen.to_string(),
+            "advertise": it.advertise.to_string(),
+            "mechanisms": Vec::from_iter(it.mechanisms.iter().map(|it| it.name())),
+        })
+    };
+    format!("{:#}\n", json!(Vec::from_iter(all.iter().map(describe))))
 }
 
 /// As `helix-server check` shows them, which hides passwords. Dynamic changes follow.
