@@ -4,18 +4,22 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::MissedTickBehavior;
 
 use crate::broker::Broker;
 use crate::coordinator::node_call::Callee;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+/// In a rolling restart, the nodes that know may stop as soon as this one is ready.
+const INTERVAL: Duration = Duration::from_millis(250);
 /// If no node knows after that, all have started since.
-const ROUNDS: u32 = 15;
+const ROUNDS: u32 = 120;
 
 /// Ends soon after the start.
 pub(super) async fn learn(broker: &Broker) {
+    let mut clock = tokio::time::interval(INTERVAL);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for _ in 0..ROUNDS {
-        tokio::time::sleep(INTERVAL).await;
+        clock.tick().await;
         let mut unknown = broker.liveness().outages();
         unknown.retain(|(_, length)| length.is_none());
         if unknown.is_empty() {
