@@ -59,8 +59,10 @@ impl Level {
     pub const ISR_SHRINKING: Self = Self(19);
     /// Adds the metadata's vote, with which they also continue after a failure.
     pub const ARBITRATION: Self = Self(20);
+    /// Adds group ids that no forced recovery of the metadata gives out again.
+    pub const FORGOTTEN_GROUPS: Self = Self(21);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::ARBITRATION;
+    pub const NEWEST: Self = Self::FORGOTTEN_GROUPS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -6,7 +6,7 @@ use super::configs::invalid_request;
 use super::errors::ApiError;
 use super::mirrors::ByCopier;
 use crate::broker::Broker;
-use crate::controller::attachments::Attachment;
+use crate::controller::attachments::{Attachment, Folder};
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC};
 use crate::levels::Level;
 use crate::ops::tier_report::ATTACH_TAG;
@@ -31,7 +31,9 @@ pub(super) fn of(
     }
     let history: Vec<Attachment> = versioned::decode(bytes).map_err(|_| malformed())?;
     let is_valid = history.len() == topic.num_partitions as usize && history.iter().all(Attachment::is_valid);
-    if history.iter().flat_map(Attachment::folders).any(|it| it.cluster == broker.tier().remote.cluster) {
+    let (image, own) = (broker.image(), broker.tier().remote.cluster);
+    let may_be_deleted = |it: Folder| it.cluster == own && !image.forgotten_groups().contains(it.group);
+    if history.iter().flat_map(Attachment::folders).any(may_be_deleted) {
         return Err(invalid_request(
             "this cluster has written that history, and may be deleting it: attach it to another",
         ));

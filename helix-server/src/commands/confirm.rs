@@ -21,6 +21,10 @@ impl Confirmation {
         !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
+    pub(super) const fn is_given(self) -> bool {
+        self.yes
+    }
+
     /// Like [`Self::ask`], but a missing terminal means no.
     pub(super) fn demand(self, preview: &str) -> Result<(), Failure> {
         if self.yes || self.is_needed() {

@@ -25,6 +25,7 @@ pub(super) async fn visible_plan(viewer: &Viewer) -> Plan {
     let mut plan = (*viewer.services.recovery.recent(viewer.broker()).await).clone();
     plan.metadata.take_if(|_| !viewer.sees_cluster());
     plan.partitions.retain(|it| viewer.sees_topic(&it.topic));
+    plan.forgotten_topics.retain(|topic| viewer.sees_topic(topic));
     plan.corrupt.retain(|(topic, _)| viewer.sees_topic(topic));
     plan
 }
@@ -39,7 +40,7 @@ fn row(plan: &GroupPlan) -> Row {
         name: plan.name(),
         copies: plan.copies.iter().map(ToString::to_string).collect(),
         choice: plan.choice.to_string(),
-        loss: plan.loss.to_string(),
+        loss: plan.describe_loss(),
         is_lossless: plan.loss == Loss::None,
     }
 }

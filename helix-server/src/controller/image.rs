@@ -17,6 +17,7 @@ use super::commands::{
     BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange, ConfigSubject,
     MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
 };
+use super::forgotten_groups::ForgottenGroups;
 use super::group_configs::GroupConfigs;
 use super::intents::Intents;
 pub use super::moves::ReplicaAssignment;
@@ -136,6 +137,8 @@ pub struct ClusterImage {
     pub(super) attachments: Arc<Attachments>,
     /// None below level 20.
     pub(super) arbiter: Arbiter,
+    /// None below level 21.
+    pub(super) forgotten: ForgottenGroups,
     /// The term of the last entry; 0 below level 16.
     pub(super) term: u64,
 }
@@ -163,9 +166,19 @@ impl ClusterImage {
     }
 
     /// Whether this group id has been allocated. Ids are allocated in order and never reused, so an allocated
-    /// group without a topic has been deleted.
+    /// group without a topic has been deleted, or was lost in a forced recovery.
     pub fn was_allocated(&self, group: GroupId) -> bool {
         group.0 < self.next_group
+    }
+
+    /// Whether this image has seen the creation of a group. Only then does the lack of a topic mean that a user
+    /// has deleted it.
+    pub(crate) fn knows_creation_of(&self, group: GroupId) -> bool {
+        self.was_allocated(group) && !self.forgotten.contains(group)
+    }
+
+    pub(crate) const fn forgotten_groups(&self) -> &ForgottenGroups {
+        &self.forgotten
     }
 
     /// Whether the partition that had this group was deleted, even if another one has its name now. An
@@ -452,8 +465,8 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
-    /// A forced recovery forgets blocks of producer ids. But its term is above all earlier ones, by 100,000
-    /// in a takeover, so it continues beyond those blocks.
+    /// A forced recovery forgets group ids and blocks of producer ids. But its term is above all earlier ones, by 100,000
+    /// in a takeover, so it continues beyond those.
     pub(super) fn note_term(&mut self, term: u64) {
         if self.levels.helix() < Level::DEMOTIONS || term <= self.term {
             return;
@@ -465,7 +478,19 @@ impl ClusterImage {
         if is_forced && self.term > 0 && self.levels.helix() >= Level::ARBITRATION {
             self.suspend_votes();
         }
+        if is_forced
+            && self.term > 0
+            && self.levels.helix() >= Level::FORGOTTEN_GROUPS
+            && !helix_raft::planted("group-ids-repeat")
+        {
+            self.next_group = self.forgotten.skip(self.next_group, term - self.term);
+        }
         self.term = term;
+    }
+
+    /// Whether an operator has ever forced the metadata, which may then have lost any change.
+    pub(crate) const fn was_taken_over(&self) -> bool {
+        helix_raft::is_takeover_between(helix_raft::Term(0), helix_raft::Term(self.term))
     }
 
     /// No lower id may be handed out. Producers may bring such ids from the source of a mirror.
@@ -895,6 +920,21 @@ pub(super) mod tests {
         assert_eq!(image.altered_brokers().collect::<Vec<_>>(), [NodeId(2)]);
         image.apply(alter(one, false, &[("x", None)])).unwrap();
         assert_eq!(image.altered_brokers().count(), 0);
+    }
+
+    #[test]
+    fn a_forced_recovery_skips_group_ids_from_level_21_on() {
+        for (level, skips) in [(Level::ARBITRATION, false), (Level::FORGOTTEN_GROUPS, true)] {
+            let levels = [(crate::levels::HELIX_VERSION, level)].into_iter().collect();
+            let mut image = ClusterImage { levels, next_group: 5, ..ClusterImage::empty() };
+            for term in [1, 9, 100_009] {
+                assert_eq!(image.next_group, 5);
+                image.note_term(term);
+            }
+            let image = ClusterImage::decode(&image.encode()).unwrap();
+            assert_eq!(image.next_group, if skips { 100_000_005 } else { 5 });
+            assert_eq!([4, 5].map(|group| image.knows_creation_of(GroupId(group))), [true, false]);
+        }
     }
 
     #[test]

@@ -82,7 +82,8 @@ pub(crate) struct Facts {
     pub(crate) last_takeover: Option<Takeover>,
     /// The group moves, and has two replicas before or afterwards.
     pub(crate) is_moving_pair: bool,
-    /// One of two replicas may have continued alone, with a vote that the metadata no longer knows.
+    /// One of two replicas may have continued alone, with a vote or a takeover that the metadata no longer
+    /// knows.
     pub(crate) may_have_shrunk: bool,
 }
 
@@ -180,9 +181,12 @@ impl Facts {
     fn without_corruption(&self) -> Option<(Choice, Loss)> {
         let (holder, corruption) =
             self.holders.iter().find_map(|it| Some((it, it.replica.corruption.as_ref()?)))?;
+        let is_complete_partner =
+            |(it, standing): (&Holder, &Standing)| it.node != holder.node && self.is_complete(it, standing);
         let loss = match corruption {
             Corruption::Entries(ranges) if ranges.iter().all(Range::is_empty) => Loss::None,
             Corruption::Entries(ranges) => Loss::Offsets(ranges.clone()),
+            Corruption::From(_) if self.in_service().any(is_complete_partner) => Loss::None,
             Corruption::From(offset) => {
                 let elsewhere = self
                     .in_service()
@@ -207,6 +211,8 @@ impl Facts {
             Some((holder, standing)) if standing.last.1 > Index::ZERO => {
                 (Choice::Replica(holder.node), self.unknown_from(end))
             }
+            // No partition starts empty while the store may have its history.
+            _ if matches!(self.stored, Stored::Unknown) => (Choice::History(node), self.unknown_from(0)),
             _ => (Choice::Empty(node), self.unknown_from(0)),
         }
     }

@@ -60,10 +60,12 @@ enum Part {
     Attachments = 15,
     /// From level 20 on.
     Arbiter = 16,
+    /// From level 21 on.
+    ForgottenGroups = 17,
 }
 
 impl Part {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -80,6 +82,7 @@ impl Part {
         Self::Demotions,
         Self::Attachments,
         Self::Arbiter,
+        Self::ForgottenGroups,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -96,6 +99,7 @@ impl Part {
             _ if level < Level::DEMOTIONS => &Self::ALL[..13],
             Level::DEMOTIONS => &Self::ALL[..14],
             _ if level < Level::ARBITRATION => &Self::ALL[..15],
+            Level::ARBITRATION => &Self::ALL[..16],
             _ => &Self::ALL,
         }
     }
@@ -224,6 +228,7 @@ impl ClusterImage {
             Part::Intents => bytes(&(&self.settings, &self.intents)),
             Part::Attachments => bytes(&self.attachments),
             Part::Arbiter => bytes(&self.arbiter),
+            Part::ForgottenGroups => bytes(&self.forgotten),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
@@ -281,6 +286,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let (demoted, term) = decode_later(parts, Part::Demotions)?;
     let attachments = decode_later(parts, Part::Attachments)?;
     let arbiter = decode_later(parts, Part::Arbiter)?;
+    let forgotten = decode_later(parts, Part::ForgottenGroups)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -312,6 +318,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         term,
         attachments,
         arbiter,
+        forgotten,
         ..image
     }))
 }

@@ -81,11 +81,15 @@ pub(super) struct Engine {
 }
 
 impl Engine {
+    /// A node that has seen its own removal in the metadata has released everything.
+    pub(super) fn was_removed_while_away(&self, parts: &Parts) -> bool {
+        parts.has_left.get() && !parts.image.load().removed_disks().contains_key(&self.me.replica)
+    }
+
     /// If the node has left its cluster, force may have given up its partitions with one or two replicas.
     pub(super) async fn keep_sole_replicas(&self, parts: &Parts) {
         let opened = self.followed.clone().wait_for(|(_, image)| image.was_allocated(METADATA_GROUP)).await;
-        // A node that has seen its own removal has released everything.
-        if opened.is_ok() && !parts.image.load().removed_disks().contains_key(&self.me.replica) {
+        if opened.is_ok() && self.was_removed_while_away(parts) {
             for file in parts.shards.sole_replicas().await {
                 let _has_logged = parts.env.spawn_blocking(move || file.write()).await;
             }
@@ -247,6 +251,7 @@ fn reconciler(
         is_current: watch::Sender::new(false),
         followed: watch::Sender::new((Index::ZERO, Arc::default())),
         has_left: parts.has_left.clone(),
+        saved_logs: parts.saved_logs.clone(),
     }
 }
 

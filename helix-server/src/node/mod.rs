@@ -54,6 +54,7 @@ mod takeover;
 mod upkeep;
 mod wal_opener;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +80,7 @@ use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
 use crate::ops::metrics::Metrics;
 use crate::ops::readiness::{Readiness, ReadinessCheck};
+use crate::ops::recovery_plan::REMOVED_DIRECTORY_ADVICE;
 use crate::security::listener::{Security, SecurityError};
 use crate::shard::Shards;
 use crate::shard::mailbox::Mailboxes;
@@ -207,6 +209,7 @@ fn new_parts(env: Env, config: Arc<ServerConfig>, shards: Shards) -> Parts {
         env: env.supervised_by(Arc::<NodeSupervisor>::clone(&supervisor)),
         live: Arc::new(LiveConfig::new(Arc::clone(&config))),
         has_left: watch::Sender::new(false),
+        saved_logs: watch::Sender::new(BTreeSet::new()),
         obstacle: watch::Sender::new(None),
         foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
         leaders: Arc::default(),
@@ -479,7 +482,11 @@ async fn serve(
         upkeep.iter().for_each(Task::abort);
         engine.dirs.is_stopping.store(true, std::sync::atomic::Ordering::Relaxed);
         services.shares.note_closing();
-        if outcome.is_ok() {
+        if engine.was_removed_while_away(parts) && !helix_raft::planted("given-up-node-serves") {
+            // Together with other such nodes, it could acknowledge records that the cluster never gets.
+            warn!("{REMOVED_DIRECTORY_ADVICE}");
+            clients.abort();
+        } else if outcome.is_ok() {
             hand_over::run(parts, &engine).await;
             // Group members may wait for each other much longer than the node waits for its connections.
             stop_coordinators.send_replace(true);

@@ -1,5 +1,6 @@
 //! State that all parts of a node share, and the errors that end a node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -21,6 +22,7 @@ use crate::config::live::LiveConfig;
 use crate::controller::image::ClusterImage;
 use crate::durable::state_file::WriteStateError;
 use crate::env::Env;
+use crate::ids::GroupId;
 use crate::ids::NodeId;
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
@@ -78,6 +80,8 @@ pub(super) struct Parts {
     pub(super) supervisor: Arc<NodeSupervisor>,
     /// Becomes true when this node learns that it has left the cluster.
     pub(super) has_left: watch::Sender<bool>,
+    /// The groups of forgotten topics whose records are in files, so that their logs can go.
+    pub(super) saved_logs: watch::Sender<BTreeSet<GroupId>>,
     /// What keeps the node from joining or registering.
     pub(super) obstacle: watch::Sender<Option<String>>,
     pub(super) foreign_peers: Arc<ForeignPeers>,

@@ -68,6 +68,8 @@ pub(crate) struct Reconciler {
     /// The last image that the shards have been sent, and an index that it includes.
     pub(crate) followed: watch::Sender<(Index, Arc<ClusterImage>)>,
     pub(crate) has_left: watch::Sender<bool>,
+    /// The groups of forgotten topics whose records are in files.
+    pub(crate) saved_logs: watch::Sender<BTreeSet<GroupId>>,
 }
 
 /// The last request to the shard of a group.
@@ -129,6 +131,8 @@ struct Present {
     /// Groups with data on this node that the last image doesn't have. They are deleted once an image shows
     /// that they have existed.
     unlisted: BTreeSet<GroupId>,
+    /// Those of them that a forced recovery has forgotten stay until they are among these.
+    saved_logs: BTreeSet<GroupId>,
     /// Stored groups whose logs had entries, and that have not been opened.
     unopened: BTreeSet<GroupId>,
     /// Created groups that have left this node, with their floors.
@@ -177,6 +181,17 @@ impl Present {
         Arc::clone(&resolved.config)
     }
 
+    /// Removes the unlisted groups whose data can go.
+    fn take_deleted(&mut self, image: &ClusterImage) -> Vec<GroupId> {
+        let allocated = self.unlisted.iter().copied().take_while(|group| image.was_allocated(*group));
+        let can_go = |group: &GroupId| image.knows_creation_of(*group) || self.saved_logs.contains(group);
+        let deleted = Vec::from_iter(allocated.filter(can_go));
+        for group in &deleted {
+            self.unlisted.remove(group);
+        }
+        deleted
+    }
+
     /// Updates the unlisted groups after a change of a topic.
     fn note_change(&mut self, TopicChange { before, now }: &TopicChange) {
         let groups = |topic: &Option<Arc<TopicImage>>| -> Vec<GroupId> {
@@ -202,8 +217,10 @@ pub(crate) async fn run(
 ) {
     let mut present = reconciler.initial(&stored);
     let (mut next_deletion, mut checkpoint) = (Instant::now(), None);
+    let mut saved_logs = reconciler.saved_logs.subscribe();
     loop {
         let index = applied.get_and_update();
+        present.saved_logs = saved_logs.get_and_update();
         let image = reconciler.image.load_full();
         reconciler.follow_nodes(&image, &present.compared);
         reconciler.note_registration(&image, &mut present);
@@ -240,6 +257,7 @@ pub(crate) async fn run(
             biased;
             is_synced = is_synced => is_synced,
             changed = applied.changed() => if changed.is_ok() { continue } else { return },
+            Ok(()) = saved_logs.changed() => continue,
             () = sleep_until_due(present.checkpoint_due) => continue,
         };
         if let Some(checkpoint) = checkpoint.take().filter(|_| is_synced) {
@@ -273,6 +291,7 @@ impl Reconciler {
             created: [(METADATA_GROUP, metadata)].into(),
             configs: HashMap::new(),
             unlisted: stored.clone(),
+            saved_logs: BTreeSet::new(),
             stored,
             unopened,
             left: BTreeMap::new(),
@@ -432,11 +451,7 @@ impl Reconciler {
             present.broker = broker;
             image.topics().for_each(|topic| self.compare_topic(topic, present, &mut difference));
         }
-        while let Some(group) = present.unlisted.first().copied().filter(|group| image.was_allocated(*group))
-        {
-            present.unlisted.remove(&group);
-            difference.delete.push(group);
-        }
+        difference.delete = present.take_deleted(image);
         difference
     }
 

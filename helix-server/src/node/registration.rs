@@ -1,9 +1,10 @@
 //! Registers the node with its cluster, and again when the cluster can store more about it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 use super::NodeError;
@@ -27,20 +28,21 @@ use crate::watch;
 
 /// How long one attempt may take.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
+/// If the node has not seen its accepted registration after this time, it registers again.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause after a failed attempt to complete the registration.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after the records of an unknown topic could not be saved.
 const SAVE_PAUSE: Duration = Duration::from_secs(30);
 
-/// The metadata has lost the creation of a topic whose logs this node has. They are deleted once their group
-/// ids are skipped.
-async fn save_unknown_logs(parts: &Parts, last_stored: GroupId) {
-    let image = parts.image.load_full();
-    if image.was_allocated(last_stored) {
-        return;
+/// Saves the logs of topics whose creation the metadata has lost, so that they can be deleted. Returns their groups.
+async fn save_unknown_logs(parts: &Parts, last_stored: GroupId) -> BTreeSet<GroupId> {
+    let (image, mut saved) = (parts.image.load_full(), BTreeSet::new());
+    if image.was_allocated(last_stored) && image.forgotten_groups().is_empty() {
+        return saved;
     }
     let files = parts.shards.sole_replicas().await;
-    for file in files.into_iter().filter(|file| !image.was_allocated(file.group())).map(Arc::new) {
+    for file in files.into_iter().filter(|file| !image.knows_creation_of(file.group())).map(Arc::new) {
         loop {
             let file = Arc::clone(&file);
             if parts.env.spawn_blocking(move || file.write()).await.unwrap_or(false) {
@@ -48,7 +50,9 @@ async fn save_unknown_logs(parts: &Parts, last_stored: GroupId) {
             }
             tokio::time::sleep(SAVE_PAUSE).await;
         }
+        saved.insert(file.group());
     }
+    saved
 }
 
 /// What the node says of itself.
@@ -83,10 +87,30 @@ impl Registration {
     /// # Errors
     /// If the cluster refuses the node.
     pub(super) async fn register(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
+        let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
+        let mut is_current = engine.is_current.clone();
+        loop {
+            self.submit_until_accepted(parts).await?;
+            // A forced recovery can lose the entry before it has reached this node.
+            if let Ok(current) = timeout(ARRIVAL_TIMEOUT, is_current.wait_for(|is_current| *is_current)).await
+            {
+                current.map_err(ended)?;
+                break;
+            }
+        }
+        parts.saved_logs.send_replace(save_unknown_logs(parts, self.last_stored).await);
+        while let Some(command) = self.missing(&parts.image.load_full()) {
+            self.add(command).await;
+        }
+        let index = engine.metadata_applied.get();
+        engine.followed.clone().wait_for(|(followed, _)| *followed >= index).await.map(drop).map_err(ended)
+    }
+
+    async fn submit_until_accepted(&self, parts: &Parts) -> Result<(), NodeError> {
         let mut least_level = self.least_level;
         loop {
             match self.submit(parts.image.load().levels().helix().max(least_level)).await {
-                Ok(_) => break,
+                Ok(_) => return Ok(()),
                 Err(SubmitError::Refused(CommandError::LevelNotSupported { level, .. }))
                     if level > least_level && level <= self.known.can.newest() =>
                 {
@@ -102,15 +126,6 @@ impl Registration {
                 Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
             }
         }
-        let current = engine.is_current.clone().wait_for(|is_current| *is_current).await;
-        let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
-        current.map_err(ended)?;
-        save_unknown_logs(parts, self.last_stored).await;
-        while let Some(command) = self.missing(&parts.image.load_full()) {
-            self.add(command).await;
-        }
-        let index = engine.metadata_applied.get();
-        engine.followed.clone().wait_for(|(followed, _)| *followed >= index).await.map(drop).map_err(ended)
     }
 
     async fn submit(&self, level: Level) -> Result<CommandOutcome, SubmitError> {

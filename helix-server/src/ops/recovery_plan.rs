@@ -19,14 +19,22 @@ pub(crate) const CORRUPT_ADVICE: &str =
     "Start the nodes that are down. Otherwise `helix-server topics drop-damaged` gives up their entries.";
 /// A node that refuses its directory can't ask the other nodes, so it leaves the decision to the plan.
 pub(crate) const REFUSED_DIRECTORY_ADVICE: &str = "Keep the old directory: `helix-server export` reads its records, \
-     and `helix-server cluster recover` on another node shows whether a partition needs them";
+     and `helix-server cluster recover` on any other node of the cluster shows whether a partition needs them";
+/// No partition waits for a node that was given up, so no plan tells of its records.
+pub(crate) const REMOVED_DIRECTORY_ADVICE: &str = "If the node was given up while it was away, its directory may have the only \
+     copy of records: save them with `helix-server export` first";
 
 /// What an administrator asks of one node, for the whole cluster.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum ClusterRequest {
     /// Responds with a [`Plan`] that gives up these nodes.
-    Plan { lost: BTreeSet<NodeId> },
+    Plan {
+        lost: BTreeSet<NodeId>,
+        /// The node need not remember it, so no script that polls displaces a plan that waits for its confirmation.
+        #[serde(default)]
+        is_only_shown: bool,
+    },
     /// Takes the next steps of the plan with this id, and responds with the [`Progress`].
     Execute { plan: u64 },
     /// Responds with the files of a bug report, by name.
@@ -36,10 +44,16 @@ pub(crate) enum ClusterRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) id: u64,
+    /// The node that was asked, and the id of its cluster.
+    pub(crate) made_by: Option<(NodeId, String)>,
     /// The nodes that the operator gives up, and that still belong to the cluster.
     pub(crate) lost: BTreeSet<NodeId>,
     /// Lost nodes that are running, each with a node that hears it.
     pub(crate) heard: BTreeMap<NodeId, NodeId>,
+    /// A running node with newer metadata, which the asked node's metadata doesn't know.
+    pub(crate) unknown_node: Option<NodeId>,
+    /// The running nodes whose disks the metadata doesn't have, although it has a leader.
+    pub(crate) unregistered: BTreeSet<NodeId>,
     /// A lost node was heard within the last seconds.
     pub(crate) is_early: bool,
     /// `None` if the metadata has a leader.
@@ -48,6 +62,12 @@ pub(crate) struct Plan {
     pub(crate) partitions: Vec<GroupPlan>,
     /// The partitions that have a leader, but also records that no running replica has intact.
     pub(crate) corrupt: BTreeSet<(String, i32)>,
+    /// The topics that object storage has history of, although the metadata doesn't know of their creation.
+    pub(crate) forgotten_topics: BTreeSet<String>,
+    /// Whether the feature level keeps new topics from overwriting that history.
+    pub(crate) keeps_forgotten_topics: bool,
+    /// Whether a transactional producer has ever used the cluster.
+    pub(crate) has_transactions: bool,
     /// The running nodes that must stay in place of the lost ones, although they are being drained.
     pub(crate) cancelled_drains: BTreeSet<NodeId>,
     /// The partitions that have a replica on a lost node.
@@ -114,6 +134,7 @@ pub(crate) enum Step {
     CheckNode(NodeId),
     AwaitReplica(NodeId),
     MountFormerDisk(NodeId),
+    RepairStore,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,6 +176,7 @@ pub(crate) struct Progress {
     pub(crate) blocked: usize,
     /// Those of them that would now lose more than the plan has announced.
     pub(crate) unannounced: usize,
+    pub(crate) is_metadata_offline: bool,
     /// The partitions that still have a replica on a lost node.
     pub(crate) reassigning: usize,
     /// The lost nodes that still belong to the cluster.
@@ -176,13 +198,7 @@ impl Plan {
 
     /// The steps that lose nothing, each with the number of groups that wait for it.
     pub(crate) fn steps(&self) -> Vec<String> {
-        self.describe_steps(|it| {
-            it.steps
-                .iter()
-                .cloned()
-                .chain(it.former_disks.iter().copied().map(Step::MountFormerDisk))
-                .collect()
-        })
+        self.describe_steps(GroupPlan::all_steps)
     }
 
     /// Those of them that an execution waits for.
@@ -205,7 +221,10 @@ impl Plan {
             (true, 1) => format!("{step} The metadata and 1 partition wait for it."),
             (true, count) => format!("{step} The metadata and {count} partitions wait for it."),
         };
-        counts.into_iter().map(sentence).collect()
+        let unregistered = self.unregistered.iter().map(|node| {
+            format!("Node {node} has not registered its disk. If that lasts, see its /health/ready, or restart it.")
+        });
+        counts.into_iter().map(sentence).chain(unregistered).collect()
     }
 
     /// What to do next. It names no topic, and is empty if nothing is offline.
@@ -227,6 +246,11 @@ impl Plan {
 
     /// Why the plan must not be carried out.
     pub(crate) fn refusal(&self) -> Option<String> {
+        if let Some(node) = self.unknown_node {
+            return Some(format!(
+                "node {node} has joined while this one was away, and has newer metadata: run this command there"
+            ));
+        }
         let (lost, by) = self.heard.first_key_value()?;
         Some(format!(
             "node {lost} is not lost: node {by} hears it. Repair the network, or switch node {lost} off for good"
@@ -252,6 +276,26 @@ impl GroupPlan {
                 && matches!(self.choice, Choice::Replica(node) if it.node != Some(node))
         };
         self.copies.iter().filter(is_needed).filter_map(|it| it.node)
+    }
+
+    pub(crate) fn describe_loss(&self) -> String {
+        match (self.choice, &self.loss) {
+            (Choice::Empty(_), Loss::Unknown { because, .. }) => format!("everything, because {because}"),
+            (_, loss) => loss.to_string(),
+        }
+    }
+
+    /// Also the steps that only the operator can rule out.
+    fn all_steps(&self) -> Vec<Step> {
+        let former_disks = self.former_disks.iter().copied().map(Step::MountFormerDisk);
+        let is_store_silent = self.copies.iter().any(|it| it.node.is_none() && it.state == CopyState::Silent);
+        let needs_store = is_store_silent && !matches!(self.choice, Choice::Election(_));
+        self.steps
+            .iter()
+            .cloned()
+            .chain(former_disks)
+            .chain(needs_store.then_some(Step::RepairStore))
+            .collect()
     }
 
     pub(crate) fn describe_copies(&self) -> String {
@@ -287,7 +331,7 @@ impl Display for Copy {
         match self.node {
             Some(node) => write!(out, "node {node}: {}", self.state)?,
             None if self.state == CopyState::Sound => out.write_str("store")?,
-            None => write!(out, "store: {}", self.state)?,
+            None => out.write_str("store: unknown")?,
         }
         match (&self.offsets, self.term) {
             (Some(offsets), _) if offsets.end == 0 => out.write_str(", empty"),
@@ -328,6 +372,7 @@ impl Display for Step {
             Self::CheckNode(node) => {
                 write!(out, "Check the log of node {node}: it is stuck, or needs an upgrade.")
             }
+            Self::RepairStore => out.write_str("Repair or mount object storage: its history is unknown."),
             Self::AwaitReplica(node) => write!(out, "Let node {node} open its replicas, or see its log."),
             Self::MountFormerDisk(node) => write!(
                 out,
@@ -358,7 +403,6 @@ impl Display for Loss {
                 let ranges = Vec::from_iter(ranges.iter().map(|it| format!("{}..{}", it.start, it.end)));
                 write!(out, "offsets {}", ranges.join(", "))
             }
-            Self::Unknown { from: 0, because, .. } => write!(out, "everything, because {because}"),
             Self::Unknown { from, because, doubtful_from } => {
                 write!(out, "unknown from {from} on, because {because}")?;
                 doubtful_from.map_or(Ok(()), |first| {

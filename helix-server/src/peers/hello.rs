@@ -9,7 +9,7 @@ use super::frame::{self, FrameError, FrameKind};
 use crate::config::HostPort;
 use crate::ids::{ClusterId, Incarnation, NodeId, ReplicaId};
 use crate::levels::{Level, SupportedLevels};
-use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
+use crate::ops::recovery_plan::{REFUSED_DIRECTORY_ADVICE, REMOVED_DIRECTORY_ADVICE};
 
 const MAGIC: [u8; 4] = *b"HLXP";
 
@@ -330,7 +330,7 @@ pub enum Refusal {
     /// The disk belongs to a node that has left the cluster.
     #[error(
         "node {node} has left the cluster: keep it stopped, or give it a blank --data-dir to let it join again. \
-         {REFUSED_DIRECTORY_ADVICE}"
+         {REMOVED_DIRECTORY_ADVICE}"
     )]
     Removed {
         /// The connecting node.

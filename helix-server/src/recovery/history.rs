@@ -1,24 +1,29 @@
 //! Finds what object storage has of a partition without a leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use helix_raft::{GroupId, planted};
 use thiserror::Error;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::broker::Broker;
 use crate::config::tiering::{ENABLE, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
+use crate::controller::image::{PartitionImage, TopicImage};
+use crate::ids::NodeId;
 use crate::levels::Level;
+use crate::partition::history::History;
 use crate::store::StoreError;
-use crate::tier::description::Description;
+use crate::tier::description::{DESCRIPTIONS, Description};
 use crate::tier::members::NOT_OWNED;
 use crate::tier::object::{SEGMENTS, parse_name};
 
 const PROOF_TIME: Duration = Duration::from_secs(10);
 const PROOF_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const STORE_REQUESTS_AT_ONCE: usize = 32;
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
 /// Switching tiering off keeps the history.
@@ -42,6 +47,9 @@ pub(crate) enum HistoryError {
         Level::ATTACHMENTS
     )]
     NotDescribed { end: i64 },
+    /// An empty mount point looks like a store that was never used.
+    #[error("node {0} has never written to this store: check that it is mounted")]
+    NotUsedBy(NodeId),
     #[error("{0}")]
     Unavailable(String),
 }
@@ -52,7 +60,32 @@ impl From<StoreError> for HistoryError {
     }
 }
 
-pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found>, HistoryError> {
+/// The groups that the store has descriptions of. Their topics' settings can't tell, because a forced recovery
+/// of the metadata takes changes back.
+pub(crate) async fn described_groups(broker: &Broker) -> Result<BTreeSet<GroupId>, StoreError> {
+    let (tier, cluster) = (broker.tier(), broker.cluster_id());
+    if !tier.has_level() || !tier.remote.exists() || planted("settings-hide-history") {
+        return Ok(BTreeSet::new());
+    }
+    let parent = format!("{cluster}/{DESCRIPTIONS}");
+    let folders = tier.remote.call(|store| async move { store.folders(&parent).await }).await?;
+    Ok(folders.iter().filter_map(|it| it.rsplit('/').next()?.parse().ok().map(GroupId)).collect())
+}
+
+/// The names of the topics that these groups have belonged to. It is `group-ID` if the description is unreadable.
+pub(crate) async fn topic_names(broker: &Broker, groups: Vec<GroupId>, until: Instant) -> BTreeSet<String> {
+    let name_of = |group| async move {
+        let found = timeout_at(until, description(broker, group)).await.ok().and_then(Result::ok).flatten();
+        found.map_or_else(|| format!("group-{}", group.0), |(it, _)| it.topic.name)
+    };
+    stream::iter(groups).map(name_of).buffered(STORE_REQUESTS_AT_ONCE).collect().await
+}
+
+pub(crate) async fn find(
+    broker: &Broker,
+    topic: &TopicImage,
+    partition: &PartitionImage,
+) -> Result<Option<Found>, HistoryError> {
     let (tier, stores) = (broker.tier(), &broker.health().view().stores);
     if !tier.has_level()
         || !(tier.remote.exists() || stores.reports().any(|it| it.has_store))
@@ -60,30 +93,64 @@ pub(crate) async fn find(broker: &Broker, group: GroupId) -> Result<Option<Found
     {
         return Ok(None);
     }
-    // The proof takes seconds after a start.
-    let until = broker.parts.started + PROOF_TIME;
-    while !tier.is_proven() && stores.fault.is_none() && Instant::now() < until {
-        sleep(PROOF_PAUSE).await;
-    }
+    after_start(broker, || tier.is_probed()).await;
     if tier.owns_store() == Some(false) {
         return Err(HistoryError::Unavailable(NOT_OWNED.to_owned()));
     }
-    let folder = tier.remote.own_folder(group);
-    match tier.remote.call(move |store| async move { Description::find(&store, folder).await }).await? {
+    match description(broker, partition.group).await? {
+        // The metadata has forgotten that topic, and has given its group to this one.
+        Some((description, _)) if description.topic.id != topic.topic_id => Ok(None),
         Some((Description { attachment, .. }, history)) => {
             let found = Found { offsets: history.log_start..attachment.end(), attachment };
             Ok(Some(found).filter(|it| it.offsets.end > 0))
         }
-        // Without most nodes there is no proof. A description counts even then, but its absence doesn't.
-        None if !tier.is_proven() => {
-            let why = stores.fault.clone().unwrap_or_else(|| "this node may have another store".to_owned());
-            Err(HistoryError::Unavailable(why))
-        }
-        None if broker.image().attachments().contains_key(&group) => Ok(None),
         None => {
-            let names = tier.remote.names(folder.path(SEGMENTS)).await?;
-            let ends = names.iter().map(|name| parse_name(name).map_or(i64::MAX, |(_, end)| end));
-            ends.max().map_or(Ok(None), |end| Err(HistoryError::NotDescribed { end }))
+            check_store(broker, partition).await?;
+            check_no_segments(broker, partition.group).await.map(|()| None)
         }
     }
+}
+
+async fn description(broker: &Broker, group: GroupId) -> Result<Option<(Description, History)>, StoreError> {
+    let remote = &broker.tier().remote;
+    let folder = remote.own_folder(group);
+    remote.call(move |store| async move { Description::find(&store, folder).await }).await
+}
+
+/// Waits for something that takes seconds after a start.
+async fn after_start(broker: &Broker, holds: impl Fn() -> bool) {
+    let until = broker.parts.started + PROOF_TIME;
+    while !holds() && broker.health().view().stores.fault.is_none() && Instant::now() < until {
+        sleep(PROOF_PAUSE).await;
+    }
+}
+
+/// A description counts in any store. Its absence counts only in the one that the missing replicas have used.
+async fn check_store(broker: &Broker, partition: &PartitionImage) -> Result<(), HistoryError> {
+    let (tier, image) = (broker.tier(), broker.image());
+    after_start(broker, || tier.is_proven()).await;
+    let (is_proven, users) = (tier.is_proven(), tier.users().await.map_err(HistoryError::Unavailable)?);
+    let is_holder = |node: &NodeId| image.holders(partition).any(|it| it.node == *node);
+    let mut witnesses = image.brokers().map(|it| it.node).filter(|node| !is_proven || is_holder(node));
+    // Releases below that level leave no tokens.
+    let has_tokens = image.levels().helix() >= Level::ATTACHMENTS;
+    let stranger = witnesses.find(|node| has_tokens && !broker.is_running(*node) && !users.contains(node));
+    if let Some(node) = stranger.filter(|_| !planted("empty-mount-has-nothing")) {
+        return Err(HistoryError::NotUsedBy(node));
+    }
+    if is_proven {
+        return Ok(());
+    }
+    let why = broker.health().view().stores.fault.clone();
+    Err(HistoryError::Unavailable(why.unwrap_or_else(|| "this node may have another store".to_owned())))
+}
+
+async fn check_no_segments(broker: &Broker, group: GroupId) -> Result<(), HistoryError> {
+    if broker.image().attachments().contains_key(&group) {
+        return Ok(());
+    }
+    let remote = &broker.tier().remote;
+    let names = remote.names(remote.own_folder(group).path(SEGMENTS)).await?;
+    let ends = names.iter().map(|name| parse_name(name).map_or(i64::MAX, |(_, end)| end));
+    ends.max().map_or(Ok(()), |end| Err(HistoryError::NotDescribed { end }))
 }

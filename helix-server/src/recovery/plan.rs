@@ -4,23 +4,24 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::{StreamExt, stream};
-use helix_raft::{GroupId, ReplicaId};
-use tokio::time::{Instant, timeout, timeout_at};
+use helix_raft::{GroupId, ReplicaId, planted};
+use tokio::time::{Instant, timeout};
 
-use super::{history, survey};
+use super::{stored, survey};
 use crate::broker::Broker;
+use crate::controller::hosted::Named;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
-use crate::controller::internal_topics::is_coordinated;
+use crate::controller::internal_topics::{TRANSACTIONS_TOPIC, is_coordinated};
 use crate::controller::levels;
-use crate::controller::recovery_rules::{Facts, Holder, Replica, Stored, Survey};
+use crate::controller::recovery_rules::{Facts, Holder, Replica, Survey};
 use crate::coordinator::node_call::Callee;
+use crate::durable::founded::FoundedCluster;
 use crate::ids::{METADATA_GROUP, NodeId};
+use crate::levels::Level;
 use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan};
 
 /// A node that only restarts is back sooner.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(5);
-const STORE_REQUESTS_AT_ONCE: usize = 32;
 
 /// How long the nodes may take, and then the store. What is later counts as unknown.
 #[derive(Clone, Copy)]
@@ -60,35 +61,46 @@ struct Cluster<'a> {
 pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Patience) -> Plan {
     let image = broker.image();
     let cluster = Cluster::ask(broker, &image, lost, patience).await;
-    let mut offline = Vec::new();
-    for topic in image.topics() {
-        let partitions = (0..).zip(&topic.partitions);
-        let waiting = partitions.filter(|(_, it)| cluster.is_offline(broker, it));
-        offline.extend(waiting.map(|(number, partition)| (&**topic, number, partition)));
+    let mut plan = Plan { corrupt: cluster.corrupt_partitions(), ..cluster.of_lost_nodes(broker) };
+    let offline = cluster.offline_partitions(broker);
+    if !cluster.led.contains(&METADATA_GROUP) {
+        plan.metadata =
+            Some(group_plan("", 0, METADATA_GROUP, &cluster.metadata_facts(&broker.parts.founded)));
+        plan.unknown_node = cluster.unknown_node_ahead(broker, patience).await;
+    } else if offline.is_empty() {
+        return plan;
+    } else {
+        plan.unregistered = cluster.unregistered_nodes();
     }
-    let mut histories = histories(broker, &offline, patience).await;
-    let metadata = (!cluster.led.contains(&METADATA_GROUP)).then(|| cluster.metadata_facts());
-    let mut partitions = Vec::new();
+    let mut histories = stored::look_up(broker, &offline, Instant::now() + patience.limit()).await;
     for (topic, number, partition) in offline {
         let facts = Facts {
-            holders: image
-                .holders(partition)
-                .map(|it| cluster.holder(it.node, it.replica, partition.group))
-                .collect(),
-            stored: histories.remove(&partition.group).unwrap_or_default(),
-            last_takeover: image.takeovers().of(partition.group),
-            is_moving_pair: image.moves().of(partition.group).is_some()
-                && image.expected_in_sync(partition) == 2,
-            may_have_shrunk: topic.shrinks_isr()
-                && (metadata.is_some() || image.arbiter().suspended().contains(&partition.group)),
+            stored: histories.of_groups.remove(&partition.group).unwrap_or_default(),
+            may_have_shrunk: may_have_shrunk(&image, plan.metadata.as_ref(), topic, partition.group),
+            ..cluster.facts_of(partition)
         };
-        partitions.push(group_plan(&topic.name, number, partition.group, &facts));
+        plan.partitions.push(group_plan(&topic.name, number, partition.group, &facts));
     }
-    partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
-    let metadata = metadata.map(|facts| group_plan("", 0, METADATA_GROUP, &facts));
-    let plan =
-        Plan { metadata, partitions, corrupt: cluster.corrupt_partitions(), ..cluster.of_lost_nodes(broker) };
-    Plan { closed_nodes: closed_nodes(broker, &plan), ..plan }
+    plan.partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+    Plan {
+        closed_nodes: closed_nodes(broker, &plan),
+        forgotten_topics: histories.forgotten_topics,
+        keeps_forgotten_topics: image.levels().helix() >= Level::FORGOTTEN_GROUPS,
+        has_transactions: image.topic_named(TRANSACTIONS_TOPIC).is_some(),
+        ..plan
+    }
+}
+
+/// Metadata that may have lost entries can't rule out the setting, a vote or a takeover.
+fn may_have_shrunk(
+    image: &ClusterImage,
+    metadata: Option<&GroupPlan>,
+    topic: &TopicImage,
+    group: GroupId,
+) -> bool {
+    let may_have_lost_entries = metadata.is_some_and(|it| it.loss != Loss::None) || image.was_taken_over();
+    let is_vote_unknown = metadata.is_some() || image.arbiter().suspended().contains(&group);
+    (may_have_lost_entries && !planted("old-metadata-is-trusted")) || (topic.shrinks_isr() && is_vote_unknown)
 }
 
 fn closed_nodes(broker: &Broker, plan: &Plan) -> BTreeSet<NodeId> {
@@ -111,26 +123,6 @@ fn group_plan(topic: &str, partition: i32, group: GroupId, facts: &Facts) -> Gro
         choice,
         loss,
     }
-}
-
-async fn histories(
-    broker: &Broker,
-    offline: &[(&TopicImage, i32, &PartitionImage)],
-    patience: Patience,
-) -> BTreeMap<GroupId, Stored> {
-    let until = Instant::now() + patience.limit();
-    let tiered = offline.iter().filter(|(topic, ..)| history::may_have_some(&topic.configs));
-    let look_up = |group| async move {
-        let stored = match timeout_at(until, history::find(broker, group)).await {
-            Ok(Ok(Some(found))) => Stored::History(found.offsets),
-            // The operator must see that: a store that is not mounted looks the same.
-            Ok(Ok(None)) => Stored::History(0..0),
-            _ => Stored::Unknown,
-        };
-        (group, stored)
-    };
-    let groups = Vec::from_iter(tiered.map(|(.., partition)| partition.group));
-    stream::iter(groups).map(look_up).buffered(STORE_REQUESTS_AT_ONCE).collect().await
 }
 
 impl<'a> Cluster<'a> {
@@ -176,6 +168,37 @@ impl<'a> Cluster<'a> {
         cluster
     }
 
+    /// A node can have joined after the last entry that this one has. One that is still blank doesn't count.
+    async fn unknown_node_ahead(&self, broker: &Broker, patience: Patience) -> Option<NodeId> {
+        let last_entry = |replica: &Replica| replica.standing.as_ref().map(|it| it.last);
+        let known =
+            self.nodes.iter().filter_map(|node| last_entry(self.waiting.get(&(*node, METADATA_GROUP))?));
+        let (newest_known, link) = (known.max().unwrap_or_default(), &broker.parts.cluster);
+        let is_unknown = |node: &NodeId| !self.nodes.contains(node) && link.supported_by(*node).is_some();
+        let ask = async |node: NodeId| {
+            let survey = Callee::new(broker, node).survey(patience.limit()).await?;
+            let (_, replica) = survey.waiting.iter().find(|(group, _)| *group == METADATA_GROUP)?;
+            (last_entry(replica)? > newest_known && !planted("joined-node-is-ignored")).then_some(node)
+        };
+        let asked = Vec::from_iter(link.nodes().into_iter().filter(is_unknown).map(ask));
+        join_all(asked).await.into_iter().flatten().next()
+    }
+
+    /// A process registers only once, so it doesn't notice if a recovery takes that back.
+    fn unregistered_nodes(&self) -> BTreeSet<NodeId> {
+        let unknown = self.disks.iter().filter(|(_, disk)| self.image.broker_of_replica(**disk).is_none());
+        unknown.map(|(node, _)| *node).collect()
+    }
+
+    fn offline_partitions(&self, broker: &Broker) -> Vec<Named<'a>> {
+        let mut offline = Vec::new();
+        for topic in self.image.topics() {
+            let waiting = (0..).zip(&topic.partitions).filter(|(_, it)| self.is_offline(broker, it));
+            offline.extend(waiting.map(|(number, partition)| (topic, number, partition)));
+        }
+        offline
+    }
+
     /// Where no replica has responded, the leader's announcement counts.
     fn is_offline(&self, broker: &Broker, partition: &PartitionImage) -> bool {
         let group = partition.group;
@@ -213,11 +236,25 @@ impl<'a> Cluster<'a> {
         Holder { node, disk, has_former_disk: self.with_former_disks.contains(&node), replica }
     }
 
+    fn facts_of(&self, partition: &PartitionImage) -> Facts {
+        let (image, group) = (self.image, partition.group);
+        Facts {
+            holders: image.holders(partition).map(|it| self.holder(it.node, it.replica, group)).collect(),
+            last_takeover: image.takeovers().of(group),
+            is_moving_pair: image.moves().of(group).is_some() && image.expected_in_sync(partition) == 2,
+            ..Facts::default()
+        }
+    }
+
     /// Every node has the metadata, on the disk that it runs with.
-    fn metadata_facts(&self) -> Facts {
+    fn metadata_facts(&self, founded: &FoundedCluster) -> Facts {
         let holder = |node: &NodeId| {
             let disk = self.disks.get(node).copied().unwrap_or(ReplicaId(0));
-            self.holder(*node, disk, METADATA_GROUP)
+            let mut holder = self.holder(*node, disk, METADATA_GROUP);
+            // Without a quorum, a new disk can't register.
+            let known = self.image.broker(*node).map(|it| it.replica).or(founded.replica_of(*node));
+            holder.has_former_disk |= known.is_some_and(|known| known != disk);
+            holder
         };
         Facts { holders: self.nodes.iter().map(holder).collect(), ..Facts::default() }
     }

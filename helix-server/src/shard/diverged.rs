@@ -90,10 +90,12 @@ impl Shard {
             it.lone_voter().is_some() || (it.voters.len() <= 2 && it.voters.contains(&self.context.me))
         };
         let is_sole = |group: &GroupId| self.raft.status(*group).is_some_and(|it| is_needed(&it.membership));
+        let image = self.context.image.load();
+        let is_wanted = |group: &GroupId| is_sole(group) || !image.knows_creation_of(*group);
         let unknown =
             self.recovered.keys().copied().filter(|group| CleanedSegmentId::of(group.to_wal()).is_none());
         let mut groups: Vec<GroupId> =
-            self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
+            self.replicas.groups().into_iter().filter(is_wanted).chain(unknown).collect();
         groups.sort_unstable();
         groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.diverged_file(it)).collect()
     }

@@ -19,6 +19,7 @@ mod trim;
 mod upload;
 pub(crate) mod worker;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +36,7 @@ use crate::config::live::LiveConfig;
 use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::env::Env;
+use crate::ids::NodeId;
 use crate::levels::Level;
 use crate::log_dirs::LogDirs;
 use crate::partition::reader::trimmed_end;
@@ -97,6 +99,19 @@ impl Tier {
         stores.is_shared
             && stores.own.token == probe.token
             && probe.members.owner.as_ref().is_none_or(|it| it.cluster == self.remote.cluster)
+    }
+
+    /// Whether this process has tried its store, with any outcome.
+    pub(crate) fn is_probed(&self) -> bool {
+        let probe = self.probe.lock();
+        probe.token.is_some() || probe.error.is_some()
+    }
+
+    /// The nodes that have left a token in this store. It asks the store, because a mount can vanish at any time.
+    pub(crate) async fn users(&self) -> Result<BTreeSet<NodeId>, String> {
+        probe::confirm(self).await?;
+        let members = self.remote.members(self.remote.cluster).await?;
+        Ok(members.tokens.into_iter().map(|(node, _)| node).collect())
     }
 
     /// In an outage, only the probe tries.

@@ -73,7 +73,9 @@ impl Operator {
             && let Some(socket) = self.next_socket(world)
         {
             let lost = self.lost.iter().map(|place| place + 1).collect();
-            self.command = Some(tokio::spawn(Command { socket, nodes: world.nodes.clone(), lost }.run()));
+            let members = world.members().map(|place| place + 1).collect();
+            self.command =
+                Some(tokio::spawn(Command { socket, nodes: world.nodes.clone(), lost, members }.run()));
         }
     }
 
@@ -109,6 +111,8 @@ struct Command {
     socket: AdminSocket,
     nodes: Nodes,
     lost: Vec<usize>,
+    /// The nodes that the operator could start.
+    members: Vec<usize>,
 }
 
 impl Command {
@@ -141,7 +145,13 @@ impl Command {
     async fn plan(&mut self) -> Result<Value, String> {
         let plan = loop {
             let error = match self.socket.ask(json!({ "plan": { "lost": self.lost } })).await {
-                Ok(plan) => break plan,
+                Ok(plan) => match self.retired_node_to_start(&plan) {
+                    Some(node) => {
+                        self.lost.push(node);
+                        continue;
+                    }
+                    None => break plan,
+                },
                 Err(error) => error,
             };
             let unknown = self.lost.iter().position(|node| error.contains(&format!("knows no node {node}:")));
@@ -155,9 +165,19 @@ impl Command {
         Ok(plan)
     }
 
+    /// Metadata without a quorum may not know yet that a node has left the cluster.
+    fn retired_node_to_start(&self, plan: &Value) -> Option<usize> {
+        let steps = plan["metadata"]["steps"].as_array()?;
+        let mut nodes = steps.iter().filter_map(|step| Some(step["start_node"].as_u64()? as usize));
+        nodes.find(|node| !self.members.contains(node) && !self.lost.contains(node))
+    }
+
     async fn heed_remarks(&self, plan: &Value, progress: &Value) {
         let remarks = progress["remarks"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        for remark in remarks.filter(|it| it.contains("it was not described")) {
+        // The operator knows that the store is mounted.
+        let is_hopeless =
+            |it: &&str| ["it was not described", "has never written"].iter().any(|why| it.contains(why));
+        for remark in remarks.filter(is_hopeless) {
             let mut topics = partitions(plan).filter_map(|it| it["topic"].as_str());
             if let Some(topic) = topics.rfind(|topic| remark.starts_with(&format!("{topic}-"))) {
                 let change = admin::configure(&self.nodes, Some(topic), &GIVE_UP_HISTORY);

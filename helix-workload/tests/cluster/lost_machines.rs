@@ -1,5 +1,5 @@
-//! Three of five machines are lost for good. One `cluster recover --execute` makes every partition writable,
-//! and loses exactly what its plan has announced.
+//! Most machines are lost for good. One `cluster recover --execute` makes every partition writable, and loses
+//! exactly what its plan has announced.
 //!
 //! `HELIX_PARTITIONS` sets the number of partitions (default 30).
 
@@ -16,7 +16,7 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::Value;
 
-use crate::support::{OrPanic, start_cluster, variable};
+use crate::support::{OrPanic, await_newest_level, start_cluster, variable};
 
 const TOPIC: &str = "orders";
 const LOST: [u32; 3] = [3, 4, 5];
@@ -27,14 +27,14 @@ const STEP_DEADLINE: Duration = Duration::from_secs(300);
 type Contents = BTreeMap<i32, Vec<String>>;
 
 /// Appends `value` to every partition, and checks that each then has exactly what is `expected`.
-fn append_everywhere(bootstrap: &str, value: &str, expected: &mut Contents) {
+fn append_everywhere(bootstrap: &str, topic: &str, value: &str, expected: &mut Contents) {
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("enable.idempotence", "true")
         .create()
         .or_panic();
     for (partition, values) in expected.iter_mut() {
-        let record = BaseRecord::<(), str>::to(TOPIC).partition(*partition).payload(value);
+        let record = BaseRecord::<(), str>::to(topic).partition(*partition).payload(value);
         producer.send(record).map_err(|(error, _)| error).or_panic();
         values.push(value.to_owned());
     }
@@ -49,7 +49,7 @@ fn append_everywhere(bootstrap: &str, value: &str, expected: &mut Contents) {
     let collect = |partition, _, value: &[u8]| {
         found.entry(partition).or_default().push(String::from_utf8_lossy(value).into_owned());
     };
-    reader::read(bootstrap, TOPIC, &ranges, &ReadCounters::default(), collect).or_panic();
+    reader::read(bootstrap, topic, &ranges, &ReadCounters::default(), collect).or_panic();
     for (partition, values) in expected.iter() {
         assert_eq!(found.get(partition), Some(values), "partition {partition}");
     }
@@ -95,7 +95,7 @@ fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
     let client = ClusterClient::new(&cluster.bootstrap()).or_panic();
     client.ensure_topic(&TopicSpec::new(TOPIC, partitions, Some(3)), STEP_DEADLINE).or_panic();
     let mut expected = Contents::from_iter((0..partitions as i32).map(|partition| (partition, Vec::new())));
-    append_everywhere(&cluster.bootstrap(), "before", &mut expected);
+    append_everywhere(&cluster.bootstrap(), TOPIC, "before", &mut expected);
 
     cluster.kill_all(&LOST).or_panic();
     let lost_at = Instant::now();
@@ -119,6 +119,59 @@ fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
     for (partition, from) in losses {
         expected.get_mut(&partition).expect("the plan names existing partitions").truncate(from);
     }
-    append_everywhere(&[1, 2].map(|node| cluster.kafka_address(node)).join(","), "after", &mut expected);
+    append_everywhere(
+        &[1, 2].map(|node| cluster.kafka_address(node)).join(","),
+        TOPIC,
+        "after",
+        &mut expected,
+    );
     cluster.check_alive().or_panic();
+}
+
+/// The standard output of a command on node 1, or its errors.
+fn on_survivor(cluster: &Cluster, line: &str) -> Result<String, String> {
+    let mut command = Command::new(cluster.binary());
+    let output =
+        command.args(line.split(' ')).env("HELIX_BOOTSTRAP", cluster.kafka_address(1)).output().or_panic();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+/// Creates a tiered topic with one record, and waits until the store describes it.
+fn write_history(cluster: &Cluster, bootstrap: &str, topic: &str, store: &str) {
+    let settings = [("remote.storage.enable", "true"), ("segment.ms", "100")];
+    let settings = Vec::from(settings.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let spec = TopicSpec { settings, ..TopicSpec::new(topic, 1, Some(1)) };
+    ClusterClient::new(bootstrap).or_panic().ensure_topic(&spec, DEADLINE).or_panic();
+    append_everywhere(bootstrap, topic, topic, &mut [(0, Vec::new())].into());
+    let described = wait::until(format!("the history of {topic}"), DEADLINE, || {
+        let listed = on_survivor(cluster, &format!("tier list {store} --topic {topic} --json"))?;
+        let rows: Value = serde_json::from_str(&listed).or_panic();
+        if rows[0]["end"] == 1 { Ok(()) } else { Err(listed) }
+    });
+    described.or_panic();
+}
+
+#[test]
+fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
+    let folder = tempfile::tempdir().or_panic();
+    let store = format!("file://{}", folder.path().display());
+    let settings = [("helix.remote.store", &*store), ("log.retention.check.interval.ms", "400")];
+    let mut cluster = start_cluster("forgotten-topic", 3, &settings);
+    await_newest_level(&cluster);
+    cluster.stop(1).or_panic();
+    write_history(&cluster, &[2, 3].map(|node| cluster.kafka_address(node)).join(","), "forgotten", &store);
+    cluster.kill_all(&[2, 3]).or_panic();
+    cluster.start_node(1).or_panic();
+
+    let recover = format!("cluster recover --http {} --lost 2,3 --execute --yes", cluster.http_address(1));
+    let said = wait::until("the recovery", DEADLINE, || on_survivor(&cluster, &recover)).or_panic();
+    cluster.await_node(1, 1).or_panic();
+    write_history(&cluster, &cluster.kafka_address(1), "new", &store);
+    let advice = said.split('`').find_map(|it| it.strip_prefix("helix-server tier attach URL "));
+    let flags = advice.unwrap_or_else(|| panic!("{said}")).replace("NAME", "forgotten");
+    on_survivor(&cluster, &format!("tier attach {store} {flags}")).or_panic();
+    for topic in ["forgotten", "new"] {
+        assert_eq!(on_survivor(&cluster, &format!("consume {topic}")), Ok(format!("{topic}\n")));
+    }
 }

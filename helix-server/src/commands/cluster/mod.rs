@@ -11,7 +11,8 @@ use clap::{Args, Subcommand};
 
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
-use super::output::Output;
+use super::output::{Output, warn};
+use crate::client::error::ClientError;
 
 /// The arguments of `cluster`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -41,10 +42,25 @@ impl ClusterArgs {
             (async || self.connection.connect().await, Output::new(self.connection.json));
         match &self.action {
             None => describe::run(&mut connect().await?, &mut output).await,
-            Some(Action::Health) => health::run(&mut connect().await?, &mut output).await,
+            Some(Action::Health) => {
+                let mut cluster = connect().await.inspect_err(hint_at_recovery)?;
+                health::run(&mut cluster, &mut output).await
+            }
             Some(Action::ElectLeaders(args)) => args.run(&mut connect().await?, &mut output).await,
             Some(Action::RaiseLevel(args)) => args.run(&mut connect().await?, &mut output).await,
+            Some(Action::Recover(_)) if !self.connection.bootstrap.is_empty() => Err(Failure::new(
+                "`cluster recover` asks a node on this machine: use --data-dir or --http instead of --bootstrap",
+            )),
             Some(Action::Recover(args)) => args.run(&mut output).await,
         }
+    }
+}
+
+/// A node that starts without a quorum takes no connections.
+fn hint_at_recovery(error: &ClientError) {
+    if matches!(error, ClientError::Connect { .. }) {
+        warn(
+            "if a node runs there and waits for the others, run `helix-server cluster recover` on its machine",
+        );
     }
 }

@@ -25,7 +25,7 @@ use crate::tier::members::{Members, Owner};
 use crate::versioned;
 
 const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
-     `helix-server cluster recover`";
+     `helix-server cluster recover`. For a topic that a recovery has lost, add --cluster with this cluster's id";
 const EXPIRED: &str =
     "retention would delete all its records at once: add --config retention.ms=-1, or --allow-expiry";
 const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \
@@ -64,7 +64,9 @@ impl AttachArgs {
             &mut Site::new(Side::Helix, connection.settings()?),
         );
         let (owner, listing) = (identify(site, &store).await?, site.listing().await?);
-        let mut found = self.chosen.read(&store, |it| it != owner.cluster).await?;
+        // A cluster takes its own history back only for topics that its metadata has lost.
+        let is_wanted = |cluster| cluster != owner.cluster || self.chosen.cluster == Some(cluster);
+        let mut found = self.chosen.read(&store, is_wanted).await?;
         found.retain(|it| it.successor.is_none() || self.chosen.cluster.is_some());
         if found.first().ok_or(format!("{} {NOTHING}", store.url))?.cluster != found[found.len() - 1].cluster
         {

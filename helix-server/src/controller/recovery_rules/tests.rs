@@ -50,8 +50,8 @@ fn the_newest_copy_continues_after_the_steps_that_lose_nothing() {
         ("s1:5 l", "0 step(s); node 1 continues; none"),
         ("r1:5 l", "0 step(s); node 1 continues; unknown from 5 on"),
         ("e r1:5", "0 step(s); node 2 continues; unknown from 5 on"),
-        ("l e l", "0 step(s); starts empty; everything"),
-        ("d", "1 step(s); starts empty; everything"),
+        ("l e l", "0 step(s); starts empty; unknown from 0 on"),
+        ("d", "1 step(s); starts empty; unknown from 0 on"),
     ] {
         assert_eq!(decided(&facts(words)), expected, "{words}");
     }
@@ -78,10 +78,17 @@ fn the_store_counts_only_where_it_reaches_further() {
 }
 
 #[test]
+fn a_store_that_does_not_respond_may_have_everything() {
+    let facts = Facts { stored: Stored::Unknown, ..facts("l") };
+    assert_eq!(decided(&facts), "0 step(s); continues after the store; unknown from 0 on");
+}
+
+#[test]
 fn a_corrupt_copy_names_its_loss_and_waits_for_the_nodes_that_may_repair_it() {
     let entry = Corruption::Entries(Vec::from_iter(std::iter::once(3..5)));
     for (words, corruption, expected) in [
         ("l", entry, "0 step(s); node 1 drops what is corrupt; offsets 3..5"),
+        ("l s1:6", Corruption::From(3), "0 step(s); node 1 drops what is corrupt; none"),
         ("l d", Corruption::From(3), "1 step(s); node 1 drops what is corrupt; unknown from 3 on"),
         ("l r1:6 l", Corruption::From(3), "0 step(s); node 1 drops what is corrupt; unknown from 6 on"),
     ] {

@@ -79,6 +79,7 @@ impl Execution {
             offline: plan.groups().count(),
             blocked: if plan.metadata.is_some() && blocked > 0 { plan.groups().count() } else { blocked },
             unannounced: current().filter(|it| it.steps.is_empty() && !self.is_accepted(it)).count(),
+            is_metadata_offline: plan.metadata.is_some(),
             reassigning: plan.reassigned,
             lost: plan.lost.clone(),
             remarks: plan.blocking_steps(),

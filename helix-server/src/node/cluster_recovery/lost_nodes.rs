@@ -44,6 +44,9 @@ pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<
 /// Does nothing while reassignments may still make the node dispensable.
 async fn drain(broker: &Broker, node: NodeId) -> Result<(), String> {
     let image = broker.image();
+    if image.broker(node).is_none() {
+        return Ok(());
+    }
     if let Err(reason) = image.check_drain(node) {
         let has_to_wait = image.moves().iter().next().is_some() || image.held_by(node) > 0;
         return if has_to_wait { Ok(()) } else { Err(reason) };

@@ -56,21 +56,23 @@ impl ClusterRecovery {
         let services = self.services.get().and_then(Weak::upgrade);
         let services = services.ok_or("the node has not found its cluster yet: see /health/ready")?;
         match request {
-            ClusterRequest::Plan { lost } => json(&self.plan(&services.broker, &lost).await?),
+            ClusterRequest::Plan { lost, is_only_shown } => {
+                let plan = make_plan(&services.broker, &lost).await?;
+                if !is_only_shown {
+                    self.remember(&plan).await;
+                }
+                json(&plan)
+            }
             ClusterRequest::Execute { plan } => json(&self.execute(&services.broker, plan).await?),
             ClusterRequest::Report => json(&bug_report::of_cluster(&services).await),
         }
     }
 
-    async fn plan(&self, broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
-        check_known(broker, lost)?;
-        let plan =
-            Plan { id: broker.env().random_u64() >> 11, ..plan::make(broker, lost, Patience::Long).await };
+    async fn remember(&self, plan: &Plan) {
         let mut shown = self.shown.lock().await;
         let forgotten = (shown.len() + 1).saturating_sub(REMEMBERED_PLANS);
         shown.drain(..forgotten);
-        shown.push(Execution::of(&plan));
-        Ok(plan)
+        shown.push(Execution::of(plan));
     }
 
     async fn execute(&self, broker: &Broker, id: u64) -> Result<Progress, String> {
@@ -82,6 +84,13 @@ impl ClusterRecovery {
         let last = shown.len() - 1;
         shown[last].round(broker).await
     }
+}
+
+async fn make_plan(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
+    check_known(broker, lost)?;
+    let (id, made_by) =
+        (broker.env().random_u64() >> 11, Some((broker.node(), broker.cluster_id().to_string())));
+    Ok(Plan { id, made_by, ..plan::make(broker, lost, Patience::Long).await })
 }
 
 /// A node that has been removed may be named again, so that the command can be repeated.

@@ -75,7 +75,7 @@ impl<'a> Pass<'a> {
 
     fn users_of(&self, folders: impl Iterator<Item = GroupId>) -> Users {
         match self.cluster == self.remote.cluster {
-            true => users::of_own(&self.broker.image(), folders),
+            true => users::of_own(&self.broker.image(), self.cluster, folders),
             false => users::of_attached(&self.broker.image(), self.cluster)
                 .into_iter()
                 .filter(|it| !self.longer.contains(&it.0))

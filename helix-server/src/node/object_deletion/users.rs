@@ -34,12 +34,14 @@ pub(super) fn deleted_attachments(image: &ClusterImage) -> Vec<GroupId> {
 }
 
 /// Outdated metadata never shows a partition as deleted that exists.
-pub(super) fn of_own(image: &ClusterImage, folders: impl Iterator<Item = GroupId>) -> Users {
-    let live = live_groups(image);
-    folders
-        .filter(|it| image.was_allocated(*it))
-        .map(|it| (it, Vec::from_iter(live.get(&it).copied())))
-        .collect_map()
+pub(super) fn of_own(image: &ClusterImage, own: ClusterId, folders: impl Iterator<Item = GroupId>) -> Users {
+    let (live, attached) = (live_groups(image), of_attached(image, own));
+    let users_of = |folder: GroupId| match image.knows_creation_of(folder) {
+        true => Some(Vec::from_iter(live.get(&folder).copied())),
+        // The history of a forgotten topic stays until another one has attached it.
+        false => attached.get(&folder).cloned(),
+    };
+    folders.filter_map(|folder| Some((folder, users_of(folder)?))).collect_map()
 }
 
 pub(super) fn of_attached(image: &ClusterImage, cluster: ClusterId) -> Users {

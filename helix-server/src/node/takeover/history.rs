@@ -6,32 +6,39 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use helix_raft::GroupId;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT};
 use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
+use crate::controller::hosted::Named;
+use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::recovery::history::{DELETE_ON_DISABLE, HistoryError, find, may_have_some};
+use crate::recovery::history::{
+    DELETE_ON_DISABLE, Found, HistoryError, described_groups, find, may_have_some,
+};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// No failure of the store holds up other topics for longer.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 32;
 
 /// A replica on this node whose log may end before the history.
-struct Candidate {
-    group: GroupId,
+struct Candidate<'a> {
+    topic: &'a TopicImage,
+    partition: &'a PartitionImage,
     is_tiered: bool,
     log_end: i64,
 }
 
-impl Candidate {
-    /// An empty log may have had history whatever its topic's settings say now.
-    fn of(broker: &Broker, group: GroupId) -> Option<Self> {
-        let is_tiered = may_have_some(&broker.hosted().find(group)?.0.configs);
-        let log_end = log_end(broker, group);
-        (is_tiered || log_end == 0).then_some(Self { group, is_tiered, log_end })
+impl<'a> Candidate<'a> {
+    /// A log may have had history whatever its topic's settings say now.
+    fn of(broker: &Broker, (topic, _, partition): Named<'a>, described: &BTreeSet<GroupId>) -> Option<Self> {
+        let (is_tiered, log_end) = (may_have_some(&topic.configs), log_end(broker, partition.group));
+        let may_have_history = is_tiered || log_end == 0 || described.contains(&partition.group);
+        may_have_history.then_some(Self { topic, partition, is_tiered, log_end })
     }
 }
 
@@ -43,15 +50,20 @@ pub(in crate::node) fn log_end(broker: &Broker, group: GroupId) -> i64 {
 /// Records in the metadata which of these groups have history beyond their logs here. Whichever replica leads
 /// next then continues after it. Returns the groups that must not be forced, with the reason.
 pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>) -> Vec<(GroupId, String)> {
+    let hosted = broker.hosted();
+    let named = Vec::from_iter(groups.iter().filter_map(|group| hosted.find(*group)));
+    if named.is_empty() {
+        return Vec::new();
+    }
     let (deadline, mut found, mut refused) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
-    let candidates = Vec::from_iter(groups.iter().filter_map(|group| Candidate::of(broker, *group)));
-    let search = |it: Candidate| async move {
-        let outcome = timeout_at(deadline, find(broker, it.group)).await;
-        (it, outcome.unwrap_or(Err(HistoryError::Unavailable("the store is slow".to_owned()))))
-    };
-    for (Candidate { group, is_tiered, log_end }, outcome) in
-        stream::iter(candidates).map(search).buffered(AT_ONCE).collect::<Vec<_>>().await
+    let listing = timeout(LISTING_TIMEOUT, described_groups(broker)).await;
+    let described = listing.ok().and_then(Result::ok).unwrap_or_default();
+    let candidates = named.into_iter().filter_map(|it| Candidate::of(broker, it, &described));
+    let searches = Vec::from_iter(candidates.map(|it| search(broker, it, deadline)));
+    for (Candidate { partition, is_tiered, log_end, .. }, outcome) in
+        stream::iter(searches).buffered(AT_ONCE).collect::<Vec<_>>().await
     {
+        let group = partition.group;
         match outcome {
             Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
             // This replica reaches as far, so it reuses none of those offsets.
@@ -72,4 +84,13 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
         }
     }
     refused
+}
+
+async fn search<'a>(
+    broker: &Broker,
+    candidate: Candidate<'a>,
+    deadline: Instant,
+) -> (Candidate<'a>, Result<Option<Found>, HistoryError>) {
+    let outcome = timeout_at(deadline, find(broker, candidate.topic, candidate.partition)).await;
+    (candidate, outcome.unwrap_or(Err(HistoryError::Unavailable("the store is slow".to_owned()))))
 }

@@ -46,6 +46,11 @@ async fn one_command_recovers_a_cluster_after_a_confirmation() {
     assert_has(on(&cluster.node, "cluster recover --execute --yes").failure(), "Start node 2");
     assert_has(on(&cluster.node, "cluster recover --lost 9").error(), "no node 9");
     assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute").error(), "add --yes");
+    assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute --json").errors, "orders-0");
+    assert_has(
+        on(&cluster.node, "cluster recover --bootstrap 127.0.0.1:1").error(),
+        "instead of --bootstrap",
+    );
     for _ in 0..2 {
         let done = on(&cluster.node, "cluster recover --lost 2,3 --execute --yes --json").json();
         assert_eq!(done["is_recovered"], true);
@@ -67,5 +72,6 @@ async fn a_report_has_every_node_but_no_records_and_no_secrets() {
     }
     let all = tar("xzOf");
     assert_has(&all, "helix_leaders");
+    assert_has(&all, r#""protocol": "PLAINTEXT""#);
     assert!(!all.contains(PASSWORD) && !all.contains("a private record"));
 }

@@ -57,7 +57,8 @@ impl Faults {
     }
 
     /// Some copy of the metadata must remain, at a level at which nodes can be removed. It must have
-    /// every topic, because the checks can't follow a group id that is given out again.
+    /// every topic, because no plan can name a topic that only lost machines know. `scripted/lost_nodes.rs`
+    /// loses such topics.
     fn can_continue_cluster(&self, world: &World, place: Place) -> bool {
         let machine = &world.machines[place];
         let Some(port) = machine.endpoint().get() else { return false };

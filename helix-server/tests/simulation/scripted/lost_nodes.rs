@@ -5,10 +5,13 @@ use tokio::time::sleep;
 
 use super::disks::starts;
 use super::moves::{move_to, settle, stop};
-use super::pairs::{lose_newest_segments, pair, writes};
-use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, write_values};
-use crate::clients::{damaged, mover, producer};
+use super::pairs::{configure, lose_newest_segments, pair, writes};
+use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, tiering, write_values};
+use crate::clients::ledger::{Ledger, Partition};
+use crate::clients::{admin, damaged, mover, producer};
+use crate::machine::Ended;
 use crate::plan::{Extras, Plan, TOPIC};
+use crate::witness::Path;
 use crate::world::World;
 
 const VALUES: [&str; 2] = ["an early value", "a late value"];
@@ -29,13 +32,13 @@ pub(super) async fn plan(world: &World, lost: &[i32]) -> Value {
         .expect("a plan")
 }
 
-async fn round(world: &World, plan: &Value) -> Result<Value, String> {
+pub(super) async fn round(world: &World, plan: &Value) -> Result<Value, String> {
     sleep(SETTLED).await;
     world.machines[0].admin_socket().expect("it runs").ask(json!({ "execute": { "plan": plan["id"] } })).await
 }
 
 /// Follows plans to the end, and returns the last one.
-async fn recover(world: &World, lost: &[i32]) -> Value {
+pub(super) async fn recover(world: &World, lost: &[i32]) -> Value {
     let mut shown = plan(world, lost).await;
     for _ in 0..200 {
         let progress = round(world, &shown).await.expect("a round");
@@ -79,7 +82,7 @@ fn a_drain_that_needed_a_lost_node_is_cancelled() {
             mover::drain(world.nodes.clone(), 3, false).await;
             sleep(SETTLED).await;
         }
-        assert_eq!(recover(&world, &[5]).await["cancelled_drains"], json!([3]));
+        assert_eq!(recover(&world, &[5]).await["cancelled_drains"], json!([4]));
         settle().await;
         let image = world.image().unwrap();
         assert_eq!(Vec::from_iter(image.staying_nodes().map(|it| it.get())), [1, 2, 3, 4]);
@@ -151,6 +154,111 @@ fn lost_nodes_that_return_disturb_nothing() {
         assert_eq!(plan(&world, &[]).await["partitions"], json!([]));
         kill(&mut world, &[3, 4, 5]);
         assert_eq!(readable(&world, VALUES).await, [true; 2]);
+    });
+}
+
+/// Cuts one machine off from the first three.
+fn cut_off(world: &World, far: usize) {
+    for near in 0..3 {
+        world.network.cut(near, far);
+        world.network.cut(far, near);
+    }
+}
+
+#[test]
+fn a_lost_node_that_thaws_hands_no_leadership_to_another() {
+    block_on(async {
+        let mut world = cluster([4, 5]).await;
+        (3..5).for_each(|place| cut_off(&world, place));
+        settle().await;
+        let (first, _) = leader(&world).await;
+        recover(&world, &[4, 5]).await;
+        let elections = world.witness.seen().count(Path::Election);
+        world.network.heal();
+        cut_off(&world, 7 - first);
+        sleep(3 * SETTLED).await;
+        world.machines[first].prepare_to_leave();
+        assert!(matches!(world.machines[first].reap().await, Some(Ended::Removed)));
+        assert_eq!(world.witness.seen().count(Path::Election), elections);
+    });
+}
+
+/// Node 1 is down while `meanwhile` runs. Then nodes 2 and 3 die, and node 1 starts.
+async fn with_old_survivor(meanwhile: impl AsyncFnOnce(&mut World)) -> World {
+    let mut world = start(Plan { synced: true, spares: 1, ..calm_plan(3, 0) }).await;
+    move_to(&world, [2, 1]).await;
+    write_values(&world, &VALUES[..1]).await;
+    settle().await;
+    kill(&mut world, &[1]);
+    settle().await;
+    meanwhile(&mut world).await;
+    settle().await;
+    kill(&mut world, &[2, 3]);
+    settle().await;
+    world.machines[0].start();
+    settle().await;
+    world
+}
+
+/// Returns the first plan.
+async fn recover_metadata(world: &World, lost: &[i32]) -> Value {
+    let first = plan(world, lost).await;
+    while plan(world, lost).await["metadata"] != Value::Null {
+        round(world, &first).await.expect("a round");
+    }
+    first
+}
+
+#[test]
+fn old_metadata_does_not_vouch_for_one_of_two_replicas() {
+    block_on(async {
+        let world = with_old_survivor(async |world| {
+            configure(world, "helix.isr.shrink.enable", "true").await;
+            write_values(world, &VALUES[1..]).await;
+        })
+        .await;
+        for shown in [recover_metadata(&world, &[2, 3]).await, plan(&world, &[2, 3]).await] {
+            assert_ne!(shown["partitions"][0]["loss"]["unknown"], Value::Null, "{shown}");
+        }
+    });
+}
+
+#[test]
+fn a_new_topic_never_gets_the_log_of_a_forgotten_one() {
+    let create = async |world: &World, topic: &str, replicas| {
+        admin::create(&world.nodes, &Ledger::new(world.witness.clone()), topic, 1, replicas).await;
+        settle().await;
+        world.image().unwrap().topic_named(topic).unwrap().partitions[0].group
+    };
+    block_on(async {
+        let mut forgotten = None;
+        let mut world = with_old_survivor(async |world| {
+            forgotten = Some(create(world, "forgotten", 2).await);
+            let partition = Partition { topic: "forgotten".to_owned(), number: 0 };
+            assert_eq!(tiering::write(world, &partition).await, 0);
+        })
+        .await;
+        recover_metadata(&world, &[2, 3]).await;
+        settle().await;
+        assert_ne!(Some(create(&world, "new", 1).await), forgotten);
+        world.machines[2].start();
+        settle().await;
+        assert_eq!(world.machines[2].diverged_files().len(), 1);
+    });
+}
+
+#[test]
+fn a_node_that_has_joined_meanwhile_is_not_passed_over() {
+    block_on(async {
+        let world = with_old_survivor(async |world| {
+            assert!(world.join());
+            while world.nodes.connect(3).is_none() {
+                sleep(SETTLED).await;
+            }
+        })
+        .await;
+        let refusal = round(&world, &plan(&world, &[2, 3]).await).await.unwrap_err();
+        assert!(refusal.contains("node 4 has joined"), "{refusal}");
     });
 }
 

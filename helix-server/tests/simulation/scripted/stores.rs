@@ -4,13 +4,17 @@
 
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use object_store::ObjectStoreExt;
+use serde_json::json;
 use tokio::time::sleep;
 
+use super::lost_nodes;
 use super::moves::{move_to, settle, stop};
 use super::pairs::configure;
 use super::tiering::{cluster, read, stop_store, untiered, write};
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
+use crate::clients::ledger::Partition;
 use crate::clients::{admin, reader};
+use crate::machine::Machine;
 use crate::network::Place;
 use crate::plan::{Extras, FewReplicas, Plan, Shrinking, TOPIC};
 use crate::world::World;
@@ -171,6 +175,69 @@ fn a_partition_continues_after_its_history_when_its_only_disk_is_lost() {
             assert_eq!(read(&world, 0, offset).await, Ok(Some(offset)));
         }
         assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+async fn write_history(world: &World, to: &Partition) {
+    for _ in 0..12 {
+        assert_eq!(write(world, to).await, 0);
+        sleep(SETTLED).await;
+    }
+    settle().await;
+}
+
+#[test]
+fn history_is_found_although_the_metadata_has_lost_its_setting() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        let twin = untiered(&world).await;
+        assert_eq!(write(&world, &twin).await, 0);
+        settle().await;
+        world.machines[0].kill_process();
+        admin::configure(
+            &world.nodes,
+            Some(&twin.topic),
+            &[("remote.storage.enable", "true"), ("segment.ms", "1000")],
+        )
+        .await;
+        write_history(&world, &twin).await;
+        world.machines[1..].iter_mut().for_each(Machine::kill_process);
+        world.machines[0].start();
+        settle().await;
+        let shown = lost_nodes::recover(&world, &[2, 3]).await;
+        let planned =
+            shown["partitions"].as_array().unwrap().iter().find(|it| it["topic"] == twin.topic).unwrap();
+        assert_eq!(
+            (&planned["choice"], &planned["loss"]["unknown"]["from"]),
+            (&json!({ "history": 1 }), &json!(13))
+        );
+        settle().await;
+        assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13));
+    });
+}
+
+#[test]
+fn an_empty_mount_point_lets_no_partition_start_empty() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        move_to(&world, [3]).await;
+        write_history(&world, &partition()).await;
+        let stored_end = end(&world, 2).await;
+        world.machines[2].kill_process();
+        let (mounted, empty) = (world.store.clone(), world.store.unmounted());
+        for (store, offline) in [(empty, 1), (mounted, 0)] {
+            for place in 0..2 {
+                world.machines[place].set_store(&store);
+                restart(&mut world, place).await;
+            }
+            let shown = lost_nodes::plan(&world, &[3]).await;
+            for _ in 0..40 {
+                lost_nodes::round(&world, &shown).await.unwrap();
+            }
+            assert_eq!(lost_nodes::round(&world, &shown).await.unwrap()["offline"], offline);
+        }
+        // Finding the leader writes one record.
+        assert_eq!(end(&world, leader(&world).await.0).await, stored_end + 1);
     });
 }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::node_address::{LocalNode, NodeArgs, failure};
-use crate::commands::output::{Output, counted, warn};
+use crate::commands::output::{Output, warn};
 use crate::commands::progress::StatusLine;
 use crate::ids::NodeId;
 use crate::ops::admin_client::RequestError;
@@ -22,6 +22,8 @@ use crate::ops::recovery_plan::{ClusterRequest, Plan, Progress};
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// The command gives up if no partition gets a leader for this long.
 const STUCK_AFTER: Duration = Duration::from_secs(90);
+/// After this time, the command says what it still waits for.
+const SLOW_AFTER: Duration = Duration::from_secs(30);
 const MAX_REMARKS: usize = 20;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -48,18 +50,18 @@ enum Outcome {
 impl RecoverArgs {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let (node, lost) = (self.node.find()?, BTreeSet::from_iter(self.lost.iter().copied().map(NodeId)));
-        let mut executed = Vec::new();
+        let (request, mut executed) =
+            (ClusterRequest::Plan { lost, is_only_shown: !self.execute }, Vec::new());
         loop {
-            let plan: Plan = node.ask(&ClusterRequest::Plan { lost: lost.clone() }).map_err(failure)?;
+            let plan: Plan = node.ask(&request).map_err(failure)?;
             let has_work = plan.groups().next().is_some() || !plan.lost.is_empty();
-            if !self.execute {
+            if !self.execute || plan.refusal().is_some() {
                 return show(&plan, output);
             }
             if !output.is_json() {
                 output.text(&text::of_plan(&plan))?;
-            }
-            if let Some(refusal) = plan.refusal() {
-                return Err(Failure::new(refusal));
+            } else if !self.confirmation.is_given() {
+                warn(&format!("this plan needs a confirmation:\n{}", text::of_plan(&plan)));
             }
             if has_work {
                 self.confirmation.demand(&text::confirmation(&plan)).map_err(|cancelled| {
@@ -107,7 +109,7 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
 async fn execute(node: &LocalNode, plan: &Plan) -> Result<Outcome, Failure> {
     let (mut status, mut fewest, mut remarks) =
         (StatusLine::new(), (usize::MAX, Instant::now()), BTreeSet::new());
-    let mut told = BTreeSet::new();
+    let (mut told, begun) = (BTreeSet::new(), Instant::now());
     loop {
         let progress: Progress = match node.ask(&ClusterRequest::Execute { plan: plan.id }) {
             // A round can end at any point.
@@ -122,7 +124,8 @@ async fn execute(node: &LocalNode, plan: &Plan) -> Result<Outcome, Failure> {
         if progress.offline < fewest.0 || progress.offline == 0 {
             (fewest, remarks) = ((progress.offline, Instant::now()), BTreeSet::new());
         }
-        for remark in progress.remarks {
+        let slow = (progress.offline == 0 && begun.elapsed() > SLOW_AFTER).then(|| text::SLOW.to_owned());
+        for remark in progress.remarks.iter().cloned().chain(slow) {
             if told.len() < MAX_REMARKS && told.insert(remark.clone()) {
                 warn(&remark);
             }
@@ -134,7 +137,7 @@ async fn execute(node: &LocalNode, plan: &Plan) -> Result<Outcome, Failure> {
         } else if progress.unannounced > 0 {
             return Ok(Outcome::Outdated);
         } else if is_only_blocked || fewest.1.elapsed() > STUCK_AFTER {
-            let meaning = format!("{} still without a leader", counted(progress.offline, "Raft group"));
+            let meaning = format!("{} still without a leader", text::offline(&progress));
             let again =
                 "Then run this command again. --lost gives up a node whose machine is gone.".to_owned();
             return Failure::because(&meaning, remarks.into_iter().take(MAX_REMARKS).chain([again]))

@@ -9,8 +9,14 @@ use crate::commands::table::Table;
 use crate::ids::NodeId;
 use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, GroupPlan, Loss, Plan, Progress, Step};
 
+pub(super) const SLOW: &str = "the lost nodes leave once their replicas are copied, at the rate of \
+    helix.move.bytes.per.second: see `helix-server node status`. If you interrupt this command, run it again later";
+
 pub(super) fn of_plan(plan: &Plan) -> String {
-    let mut text = match (&plan.metadata, plan.partitions.len()) {
+    let made_by =
+        plan.made_by.as_ref().map(|(node, cluster)| format!("Asked node {node} of cluster {cluster}.\n"));
+    let mut text = made_by.unwrap_or_default();
+    text += &match (&plan.metadata, plan.partitions.len()) {
         (None, 0) => "Every partition has a leader.\n".to_owned(),
         (None, count) => format!("Without a leader: {}.\n", counted(count, "partition")),
         (Some(_), 0) => "Without a leader: the metadata. The partitions appear once it has one.\n".to_owned(),
@@ -27,7 +33,7 @@ pub(super) fn of_plan(plan: &Plan) -> String {
     if plan.groups().next().is_some() {
         text += &format!("\n{}", table(plan));
     }
-    text += &without_history(plan).map_or_else(String::new, |warning| format!("\n{warning}\n"));
+    text.extend(warnings(plan).map(|warning| format!("\n{warning}\n")));
     if !plan.lost.is_empty() {
         text += &format!(
             "\nThe cluster removes {}, and reassigns {}.\n",
@@ -57,12 +63,71 @@ pub(super) fn of_plan(plan: &Plan) -> String {
     text + &of_corruption(plan)
 }
 
+/// The asked node may have other topics than the one that continues the metadata.
+fn of_older_metadata(plan: &Plan) -> Option<String> {
+    let (metadata, (asked, _)) = (plan.metadata.as_ref()?, plan.made_by.as_ref()?);
+    let copy_of = |node: NodeId| metadata.copies.iter().find(|it| it.node == Some(node));
+    let position = |node| copy_of(node).map(|it| (it.term, it.offsets.clone()));
+    let newest = metadata.choice.node().filter(|node| position(*node) != position(*asked))?;
+    Some(format!(
+        "Node {newest} has newer metadata, so run this command there for an exact list of partitions."
+    ))
+}
+
 fn of_corruption(plan: &Plan) -> String {
     if plan.corrupt.is_empty() {
         return String::new();
     }
     let names = Vec::from_iter(plan.corrupt.iter().map(|(topic, number)| format!("{topic}-{number}")));
     format!("\nConsumers stop at corrupt records in {}. {CORRUPT_ADVICE}\n", names.join(", "))
+}
+
+/// What the table doesn't show. The confirmation repeats it.
+fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
+    let metadata = plan.metadata.as_ref().filter(|it| it.loss != Loss::None).map(|_| {
+        "The latest changes of the metadata may be LOST: new topics, configurations, users and ACLs vanish, and \
+         deleted ones return."
+            .to_owned()
+    });
+    let is_losing = plan.partitions.iter().any(|it| it.loss != Loss::None);
+    let transactions = (plan.has_transactions && is_losing).then(|| {
+        "The last transactions may be aborted, partly committed or hanging, even if they were acknowledged. \
+         Afterwards, see `helix-server transactions list`."
+            .to_owned()
+    });
+    [
+        metadata,
+        of_older_metadata(plan),
+        of_former_disks(plan),
+        transactions,
+        of_forgotten_topics(plan),
+        without_history(plan),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn of_forgotten_topics(plan: &Plan) -> Option<String> {
+    let names = Vec::from_iter(plan.forgotten_topics.iter().map(String::as_str)).join(", ");
+    let advice = match plan.made_by.as_ref().filter(|_| plan.keeps_forgotten_topics) {
+        Some((_, cluster)) => format!(
+            "Afterwards, `helix-server tier attach URL --cluster {cluster} --topic NAME` gets it back."
+        ),
+        None => "New topics can overwrite it, so copy the store first. Another cluster can attach the copy."
+            .to_owned(),
+    };
+    (!names.is_empty()).then(|| {
+        format!("Object storage has the history of topics that the metadata doesn't know: {names}. {advice}")
+    })
+}
+
+fn of_former_disks(plan: &Plan) -> Option<String> {
+    let metadata = plan.metadata.as_ref().filter(|it| !it.former_disks.is_empty())?;
+    Some(format!(
+        "After this, the former disks of {} can form a second cluster. Don't start a node with them again: \
+         `helix-server export` reads their records.",
+        nodes(&metadata.former_disks.iter().copied().collect())
+    ))
 }
 
 fn without_history(plan: &Plan) -> Option<String> {
@@ -84,7 +149,7 @@ fn table(plan: &Plan) -> Table {
     let mut table = Table::new(&["partition", "copies", "choice", "loss"]);
     for it in groups {
         table.row(
-            [it.name(), it.describe_copies(), it.choice.to_string(), it.loss.to_string()]
+            [it.name(), it.describe_copies(), it.choice.to_string(), it.describe_loss()]
                 .map(|cell| json!(cell)),
         );
     }
@@ -102,7 +167,7 @@ pub(super) fn next_command(plan: &Plan) -> String {
         String::new()
     } else if down != plan.lost {
         let list = Vec::from_iter(down.iter().map(ToString::to_string)).join(",");
-        format!("\nIf the machines of {} are off for good, add --lost {list} --execute.\n", nodes(&down))
+        format!("\nIf nothing can bring {} back, add --lost {list} --execute.\n", nodes(&down))
     } else if !down.is_empty()
         || plan.groups().any(|it| it.steps.is_empty() && !matches!(it.choice, Choice::Election(_)))
     {
@@ -118,6 +183,10 @@ pub(super) fn confirmation(plan: &Plan) -> String {
     let empty = losing.iter().filter(|it| matches!(it.choice, Choice::Empty(_))).count();
     let mut text = match losing.len() {
         0 if plan.metadata.is_some() => "The loss of records is not known yet.".to_owned(),
+        0 if plan.groups().any(|it| it.loss != Loss::None) => {
+            "The loss of the partitions that wait is not known yet, and needs another confirmation."
+                .to_owned()
+        }
         0 => "No acknowledged record is lost.".to_owned(),
         count => {
             format!("Acknowledged records of {} may be LOST, as shown above.", counted(count, "partition"))
@@ -126,16 +195,13 @@ pub(super) fn confirmation(plan: &Plan) -> String {
     if empty > 0 {
         text += &format!(" ALL records of {} are LOST.", counted(empty, "partition"));
     }
-    text += &without_history(plan).map_or_else(String::new, |warning| format!(" {warning}"));
+    text.extend(warnings(plan).map(|warning| format!(" {warning}")));
     if plan.metadata.is_some() {
         text += " If the recovered metadata shows a greater loss, a new plan follows.";
     }
-    if plan.metadata.as_ref().is_some_and(|it| it.loss != Loss::None) {
-        text += " The latest changes of topics, users and ACLs may be LOST.";
-    }
     if !plan.lost.is_empty() {
         text += &format!(
-            " The machines of {} must be off: if they run, they can form a second cluster.",
+            " Make sure that {} can't run: nodes that are only cut off can form a second cluster.",
             nodes(&plan.lost)
         );
     }
@@ -149,7 +215,14 @@ pub(super) fn of_progress(progress: &Progress) -> String {
         (0, count) => {
             format!("every partition has a leader; {} left to reassign", counted(count, "partition"))
         }
-        (count, _) => format!("{} left without a leader", counted(count, "Raft group")),
+        _ => format!("{} left without a leader", offline(progress)),
+    }
+}
+
+pub(super) fn offline(progress: &Progress) -> String {
+    match progress.is_metadata_offline {
+        true => "the metadata".to_owned(),
+        false => counted(progress.offline, "partition"),
     }
 }
 
@@ -163,7 +236,8 @@ pub(super) fn conclusion(executed: &[Plan]) -> String {
             "Add nodes, and then restore the replicas with `topics alter TOPIC --replication-factor N`.\n";
     }
     if executed.iter().flat_map(|plan| &plan.partitions).any(|it| it.loss != Loss::None) {
-        text += "Lost offsets are used again. Move groups that are beyond the end with `groups reset-offsets --to end`.\n";
+        text += "Lost offsets are used again. A group that had read beyond \"unknown from N on\" would skip new records, so move it \
+                 back: `groups reset-offsets GROUP --topic TOPIC:PARTITION --to N --execute`.\n";
     }
     text
 }
