@@ -156,7 +156,11 @@ fn write_history(cluster: &Cluster, bootstrap: &str, topic: &str, store: &str) {
 fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     let folder = tempfile::tempdir().or_panic();
     let store = format!("file://{}", folder.path().display());
-    let settings = [("helix.remote.store", &*store), ("log.retention.check.interval.ms", "400")];
+    let settings = [
+        ("helix.remote.store", &*store),
+        ("log.retention.check.interval.ms", "400"),
+        ("helix.remote.sweep.interval.ms", "1000"),
+    ];
     let mut cluster = start_cluster("forgotten-topic", 3, &settings);
     await_newest_level(&cluster);
     cluster.stop(1).or_panic();
@@ -174,4 +178,11 @@ fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     for topic in ["forgotten", "new"] {
         assert_eq!(on_survivor(&cluster, &format!("consume {topic}")), Ok(format!("{topic}\n")));
     }
+
+    on_survivor(&cluster, "topics delete forgotten --yes").or_panic();
+    let deleted = wait::until("the deletion of its history", DEADLINE, || {
+        let listed = on_survivor(&cluster, &format!("tier list {store}"))?;
+        if listed.contains("forgotten") { Err(listed) } else { Ok(()) }
+    });
+    deleted.or_panic();
 }

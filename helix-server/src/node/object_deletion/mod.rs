@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use self::marks::{CLONE, Marker, STILL_RUNS};
 use self::pass::{Pass, UNDELETED};
 use crate::broker::Broker;
-use crate::controller::attachments::Attachment;
+use crate::controller::attachments::{Attachment, Folder};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::later_commands::Command;
 use crate::ids::{ClusterId, GroupId};
@@ -143,6 +143,9 @@ impl ObjectDeletion<'_> {
     async fn detach_foreign(&self) -> Result<(), String> {
         let (image, own) = (self.broker.image(), self.broker.tier().remote.cluster);
         let mut deleted = users::deleted_attachments(&image);
+        // Only its attachment lets the next pass delete the folder of a forgotten topic.
+        let is_forgotten = |it: Folder| it.cluster == own && !image.knows_creation_of(it.group);
+        deleted.retain(|group| !image.attachments()[group].folders().any(is_forgotten));
         for cluster in users::clusters(&image, own).into_iter().skip(1) {
             if !deleted.is_empty() && self.owns(cluster).await? {
                 deleted.retain(|group| image.attachments()[group].folders().all(|it| it.cluster != cluster));
