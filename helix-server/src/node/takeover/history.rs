@@ -71,6 +71,7 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
             Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.
+            Err(_) if log_end > 0 => {}
             Err(_) => found.extend(broker.image().attachments().get(&group).map(|_| (group, Attachment::default()))),
         }
     }
