@@ -17,13 +17,14 @@ use super::ledger::{Ledger, Partition};
 use super::producer;
 use crate::witness::Path;
 
-/// A topic that everyone may describe and nobody may write to.
+/// A topic that everyone may describe and configure, and nobody may write to.
 pub(crate) const CLOSED: &str = "closed";
 /// Kafka's codes in ACLs.
 const TOPIC: i8 = 2;
 const LITERAL: i8 = 3;
 const ALL: i8 = 2;
 const DESCRIBE: i8 = 8;
+const ALTER_CONFIGS: i8 = 11;
 const ALLOW: i8 = 3;
 
 /// Real clients wait before they try again.
@@ -43,9 +44,9 @@ pub(crate) async fn create_acls(nodes: &Nodes, open: &'static str, count: usize)
             .with_operation(operation)
             .with_permission_type(ALLOW)
     };
-    let request =
-        CreateAclsRequest::default().with_creations([(open, ALL), (CLOSED, DESCRIBE)].map(allow).into());
-    while nodes.services().iter().filter(|node| node.broker.image().access().acls.iter().count() == 2).count()
+    let request = CreateAclsRequest::default()
+        .with_creations([(open, ALL), (CLOSED, DESCRIBE), (CLOSED, ALTER_CONFIGS)].map(allow).into());
+    while nodes.services().iter().filter(|node| node.broker.image().access().acls.iter().count() == 3).count()
         < count
     {
         if let Some(connection) = nodes.connect_to_any() {
