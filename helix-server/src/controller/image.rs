@@ -171,8 +171,8 @@ impl ClusterImage {
         group.0 < self.next_group
     }
 
-    /// Whether this image has seen the creation of a group. Only then does the lack of a topic mean that a user
-    /// has deleted it.
+    /// Whether this image has seen the creation of a group. Only then does the lack of a topic mean that a
+    /// user has deleted it.
     pub(crate) fn knows_creation_of(&self, group: GroupId) -> bool {
         self.was_allocated(group) && !self.forgotten.contains(group)
     }
@@ -465,8 +465,8 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
-    /// A forced recovery forgets group ids and blocks of producer ids. But its term is above all earlier ones, by 100,000
-    /// in a takeover, so it continues beyond those.
+    /// A forced recovery forgets group ids and blocks of producer ids. But its term is above all earlier
+    /// ones, by 100,000 in a takeover, so it continues beyond those.
     pub(super) fn note_term(&mut self, term: u64) {
         if self.levels.helix() < Level::DEMOTIONS || term <= self.term {
             return;

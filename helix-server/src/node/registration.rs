@@ -35,7 +35,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after the records of an unknown topic could not be saved.
 const SAVE_PAUSE: Duration = Duration::from_secs(30);
 
-/// Saves the logs of topics whose creation the metadata has lost, so that they can be deleted. Returns their groups.
+/// Saves the logs of topics whose creation the metadata has lost, so that they can be deleted. Returns their
+/// groups.
 async fn save_unknown_logs(parts: &Parts, last_stored: GroupId) -> BTreeSet<GroupId> {
     let (image, mut saved) = (parts.image.load_full(), BTreeSet::new());
     if image.was_allocated(last_stored) && image.forgotten_groups().is_empty() {

@@ -183,7 +183,8 @@ pub(crate) struct Transactions {
     /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
     /// marker is late even if the producer was forgotten in between.
     permitted: HashMap<i64, u64>,
-    /// A forced takeover has cut the log at this offset, so transactions from before may have lost their markers.
+    /// A forced takeover has cut the log at this offset, so transactions from before may have lost their
+    /// markers.
     pub(super) cut_at: i64,
 }
 

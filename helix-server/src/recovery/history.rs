@@ -72,7 +72,8 @@ pub(crate) async fn described_groups(broker: &Broker) -> Result<BTreeSet<GroupId
     Ok(folders.iter().filter_map(|it| it.rsplit('/').next()?.parse().ok().map(GroupId)).collect())
 }
 
-/// The names of the topics that these groups have belonged to. It is `group-ID` if the description is unreadable.
+/// The names of the topics that these groups have belonged to. It is `group-ID` if the description is
+/// unreadable.
 pub(crate) async fn topic_names(broker: &Broker, groups: Vec<GroupId>, until: Instant) -> BTreeSet<String> {
     let name_of = |group| async move {
         let found = timeout_at(until, description(broker, group)).await.ok().and_then(Result::ok).flatten();

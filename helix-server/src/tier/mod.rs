@@ -107,7 +107,8 @@ impl Tier {
         probe.token.is_some() || probe.error.is_some()
     }
 
-    /// The nodes that have left a token in this store. It asks the store, because a mount can vanish at any time.
+    /// The nodes that have left a token in this store. It asks the store, because a mount can vanish at any
+    /// time.
     pub(crate) async fn users(&self) -> Result<BTreeSet<NodeId>, String> {
         probe::confirm(self).await?;
         let members = self.remote.members(self.remote.cluster).await?;
