@@ -22,7 +22,7 @@ use crate::entry::ToWal;
 use crate::log_dirs::{Location, LogDir, Usage};
 use crate::ops::compaction_report::REPORT_TAG;
 use crate::ops::move_report::{DEVICE_TAG, USABLE_SIZE_TAG};
-use crate::ops::tier_report::{STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
+use crate::ops::tier_report::{FORGOTTEN_TAG, STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
 use crate::partition::view::PartitionView;
@@ -67,7 +67,9 @@ pub(super) async fn handle(
     let mut results = Vec::from_iter(online.chain(offline));
     let store =
         wants(STORE_TAG).then(|| (STORE_TAG, versioned::encode(&broker.health().view().stores.own).into()));
-    results[0].unknown_tagged_fields.extend(store);
+    let forgotten =
+        wants(FORGOTTEN_TAG).then(|| (FORGOTTEN_TAG, versioned::encode(image.forgotten_groups()).into()));
+    results[0].unknown_tagged_fields.extend(store.into_iter().chain(forgotten));
     DescribeLogDirsResponse::default().with_results(results)
 }
 

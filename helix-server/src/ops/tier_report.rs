@@ -8,6 +8,8 @@ pub(crate) const TIER_TAG: i32 = 0x4859;
 pub(crate) const WHOLE_SIZE_TAG: i32 = 0x485a;
 /// With this one, the response has the node's [`StoreReport`].
 pub(crate) const STORE_TAG: i32 = 0x485e;
+/// With this one, it has the group ids of the partitions that a recovery of the metadata may have lost.
+pub(crate) const FORGOTTEN_TAG: i32 = 0x4863;
 /// The tagged field of a topic in CreateTopics with the history of its partitions.
 pub(crate) const ATTACH_TAG: i32 = 0x485e;
 

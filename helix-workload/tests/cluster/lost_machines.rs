@@ -164,7 +164,9 @@ fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     let mut cluster = start_cluster("forgotten-topic", 3, &settings);
     await_newest_level(&cluster);
     cluster.stop(1).or_panic();
-    write_history(&cluster, &[2, 3].map(|node| cluster.kafka_address(node)).join(","), "forgotten", &store);
+    for topic in ["forgotten", "reused"] {
+        write_history(&cluster, &[2, 3].map(|node| cluster.kafka_address(node)).join(","), topic, &store);
+    }
     cluster.kill_all(&[2, 3]).or_panic();
     cluster.start_node(1).or_panic();
 
@@ -172,11 +174,16 @@ fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     let said = wait::until("the recovery", DEADLINE, || on_survivor(&cluster, &recover)).or_panic();
     cluster.await_node(1, 1).or_panic();
     write_history(&cluster, &cluster.kafka_address(1), "new", &store);
+    on_survivor(&cluster, "topics create reused --config remote.storage.enable=true").or_panic();
     let advice = said.split('`').find_map(|it| it.strip_prefix("helix-server tier attach URL "));
-    let flags = advice.unwrap_or_else(|| panic!("{said}")).replace("NAME", "forgotten");
-    on_survivor(&cluster, &format!("tier attach {store} {flags}")).or_panic();
-    for topic in ["forgotten", "new"] {
-        assert_eq!(on_survivor(&cluster, &format!("consume {topic}")), Ok(format!("{topic}\n")));
+    let advice = advice.unwrap_or_else(|| panic!("{said}"));
+    let attach =
+        |flags| on_survivor(&cluster, &format!("tier attach {store} {}", advice.replace("NAME", flags)));
+    attach("forgotten").or_panic();
+    assert!(attach("reused").is_err_and(|refusal| refusal.contains("--as")));
+    attach("reused --as saved").or_panic();
+    for (topic, value) in [("forgotten", "forgotten"), ("new", "new"), ("saved", "reused")] {
+        assert_eq!(on_survivor(&cluster, &format!("consume {topic}")), Ok(format!("{value}\n")));
     }
 
     on_survivor(&cluster, "topics delete forgotten --yes").or_panic();

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use super::catalog::{self, Chosen, Found};
 use super::list::table;
@@ -14,11 +15,14 @@ use crate::commands::output::{Output, counted, warn};
 use crate::commands::progress::StatusLine;
 use crate::commands::time;
 use crate::config::topic::MIRROR;
+use crate::controller::attachments::Folder;
+use crate::controller::forgotten_groups::ForgottenGroups;
+use crate::ids::ClusterId;
 use crate::mirror::lookups::{Bound, Lookup};
 use crate::mirror::settings::Values;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, topics};
-use crate::ops::tier_report::ATTACH_TAG;
+use crate::ops::tier_report::{ATTACH_TAG, FORGOTTEN_TAG};
 use crate::ordered::CollectOrdered;
 use crate::store::Store;
 use crate::tier::members::{Members, Owner};
@@ -26,16 +30,21 @@ use crate::versioned;
 
 const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
      `helix-server cluster recover`. For a topic that a recovery has lost, add --cluster with this cluster's id";
+const SEVERAL: &str =
+    "the store has the history of several clusters: see `helix-server tier list`, and add --cluster";
 const EXPIRED: &str =
     "retention would delete all its records at once: add --config retention.ms=-1, or --allow-expiry";
 const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \
-     has created it, delete it first";
+     has created it, add --topic NAME --as NEW-NAME, or delete it with its records";
 
 #[derive(Debug, PartialEq, Eq, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct AttachArgs {
     #[command(flatten)]
     chosen: Chosen,
+    /// Create the topic under this name
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    new_name: Option<String>,
     /// Override a saved configuration for all of these topics; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = own_config)]
     config: Vec<(String, String)>,
@@ -64,17 +73,8 @@ impl AttachArgs {
             &mut Site::new(Side::Helix, connection.settings()?),
         );
         let (owner, listing) = (identify(site, &store).await?, site.listing().await?);
-        // A cluster takes its own history back only for topics that its metadata has lost.
-        let is_wanted = |cluster| cluster != owner.cluster || self.chosen.cluster == Some(cluster);
-        let mut found = self.chosen.read(&store, is_wanted).await?;
-        found.retain(|it| it.successor.is_none() || self.chosen.cluster.is_some());
-        if found.first().ok_or(format!("{} {NOTHING}", store.url))?.cluster != found[found.len() - 1].cluster
-        {
-            return Err(Failure::new(
-                "the store has the history of several clusters: see `helix-server tier list`, and add --cluster",
-            ));
-        }
-        let (own, mut line) = (catalog::read(&store, owner.cluster).await?, StatusLine::late());
+        let found = self.find(site, &store, owner.cluster).await?;
+        let (own, mut line) = (catalog::read(&store, owner.cluster, |_| true).await?, StatusLine::late());
         let (mut done, mut faults) = (Vec::new(), Vec::new());
         for it in &found {
             let name = &it.topic.name;
@@ -102,6 +102,26 @@ impl AttachArgs {
         }
         output.table(&table(done))?;
         Failure::because("not everything can be attached", faults)
+    }
+
+    /// The topics to attach, all of one cluster. A cluster takes its own history back only for partitions that
+    /// its metadata has lost.
+    async fn find(&self, site: &mut Site, store: &Store, own: ClusterId) -> Result<Vec<Found>, String> {
+        let forgotten = forgotten_groups(site).await?;
+        let is_wanted = |cluster| cluster != own || self.chosen.cluster == Some(cluster);
+        let is_offered = |it: Folder| it.cluster != own || forgotten.contains(it.group);
+        let mut found = self.chosen.read(store, is_wanted, is_offered).await?;
+        found.retain(|it| it.successor.is_none() || self.chosen.cluster.is_some());
+        if found.first().ok_or(format!("{} {NOTHING}", store.url))?.cluster != found[found.len() - 1].cluster
+        {
+            return Err(SEVERAL.to_owned());
+        }
+        match (&self.new_name, &mut found[..]) {
+            (None, _) => {}
+            (Some(name), [only]) => only.topic.name.clone_from(name),
+            (Some(_), _) => return Err("--as names one topic: give --topic once".to_owned()),
+        }
+        Ok(found)
     }
 
     async fn create(&self, site: &mut Site, found: &Found) -> Result<(), String> {
@@ -159,6 +179,16 @@ impl AttachArgs {
         }
         Ok(())
     }
+}
+
+/// A node of an earlier release names none.
+async fn forgotten_groups(site: &mut Site) -> Result<ForgottenGroups, String> {
+    let request = DescribeLogDirsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(FORGOTTEN_TAG, Default::default());
+    let response = site.any(&request, 3..=4).await?;
+    let bytes = response.results.first().and_then(|it| it.unknown_tagged_fields.get(&FORGOTTEN_TAG));
+    Ok(bytes.and_then(|it| versioned::decode(it).ok()).unwrap_or_default())
 }
 
 fn has_expired(found: &Found, configs: &Values) -> bool {

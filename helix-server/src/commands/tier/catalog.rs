@@ -49,14 +49,15 @@ impl Chosen {
         &self,
         store: &Store,
         is_wanted: impl Fn(ClusterId) -> bool,
+        is_offered: impl Fn(Folder) -> bool,
     ) -> Result<Vec<Found>, String> {
         let mut all = Vec::new();
         for cluster in store.folders("").await?.iter().filter_map(|it| it.parse().ok()) {
             if self.cluster.is_none_or(|it| it == cluster) && is_wanted(cluster) {
-                let mut topics = read(store, cluster).await?;
+                let mut topics = read(store, cluster, &is_offered).await?;
                 let owner = Members::read(store, cluster).await?.owner.map(|it| it.cluster);
                 if let Some(owner) = owner.filter(|it| *it != cluster && is_wanted(*it)) {
-                    for name in read(store, owner).await?.into_keys() {
+                    for name in read(store, owner, |_| true).await?.into_keys() {
                         topics.entry(name).and_modify(|it| it.successor = Some(owner));
                     }
                 }
@@ -74,8 +75,13 @@ impl Chosen {
 }
 
 /// By name. A topic that was created again hides the deleted one.
-pub(super) async fn read(store: &Store, cluster: ClusterId) -> Result<BTreeMap<String, Found>, String> {
-    let (versions, mut line) = (description::of_cluster(store, cluster).await?, StatusLine::late());
+pub(super) async fn read(
+    store: &Store,
+    cluster: ClusterId,
+    is_offered: impl Fn(Folder) -> bool,
+) -> Result<BTreeMap<String, Found>, String> {
+    let (mut versions, mut line) = (description::of_cluster(store, cluster).await?, StatusLine::late());
+    versions.retain(|group, _| is_offered(Folder { cluster, group: *group }));
     let read = async |group: &GroupId| {
         Description::read_whole(store, Folder { cluster, group: *group }, &versions[group]).await
     };
@@ -102,9 +108,9 @@ pub(super) async fn read(store: &Store, cluster: ClusterId) -> Result<BTreeMap<S
                 history.segments.iter().map(|it| it.bytes).sum(),
                 history.segments.iter().map(|it| it.written_ms).max(),
             );
-            found
-                .partitions
-                .insert(partition, Part { start: history.log_start, bytes, newest_ms, attachment });
+            // A partition that was added again hides the one that the metadata had lost.
+            let part = Part { start: history.log_start, bytes, newest_ms, attachment };
+            found.partitions.entry(partition).or_insert(part);
             if (topic.partitions, written_ms) > (found.topic.partitions, found.written_ms) {
                 (found.topic, found.written_ms) = (topic, written_ms);
             }

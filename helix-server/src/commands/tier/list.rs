@@ -8,7 +8,7 @@ use crate::commands::time;
 use crate::store::Store;
 
 pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Failure> {
-    let found = chosen.read(&Store::open(&chosen.url)?, |_| true).await?;
+    let found = chosen.read(&Store::open(&chosen.url)?, |_| true, |_| true).await?;
     if found.is_empty() {
         return Err(format!(
             "{} describes no history: check the URL, and that its cluster has feature level 17",
