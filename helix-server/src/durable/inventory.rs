@@ -33,7 +33,10 @@ pub(crate) fn find_possible_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Re
         Ok(Some(stored)) if state::NodeState::decode(&stored).is_ok() && !state::keeps_inventory(&stored) => {
             Ok(None)
         }
-        _ => inspect::find_loss(wal, &NoteFile::read(directory, FILE)?),
+        _ => match NoteFile::read(directory, FILE)? {
+            note if note.is_empty() => Err(io::Error::other("the inventory is missing or corrupt")),
+            note => inspect::find_loss(wal, &note),
+        },
     }
 }
 

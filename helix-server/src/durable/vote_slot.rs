@@ -12,6 +12,8 @@
 use helix_raft::HardState;
 use thiserror::Error;
 
+use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
+
 use crate::ids::{GroupId, ReplicaId, Term};
 
 /// Bytes of a page.
@@ -98,7 +100,7 @@ pub fn encode_header() -> Vec<u8> {
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum HeaderError {
     /// It is damaged, or belongs to another kind of file.
-    #[error("its header is damaged")]
+    #[error("its header is damaged: start the node with a blank --data-dir. {REFUSED_DIRECTORY_ADVICE}")]
     Damaged,
     /// A newer version wrote it.
     #[error(

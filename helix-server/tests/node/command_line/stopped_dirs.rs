@@ -86,6 +86,15 @@ async fn an_export_notices_a_missing_segment_also_without_the_state_file() {
 }
 
 #[tokio::test]
+async fn an_export_without_the_inventory_does_not_claim_to_be_whole() {
+    let directory = stopped_node().await;
+    fs::remove_file(directory.path().join("inventory")).unwrap();
+    let ran = export(directory.path(), &["--topic", "orders"]);
+    assert_eq!((ran.succeeded, values(&ran.out).len()), (false, 3));
+    assert_has(ran.errors, "can't check whether segments are missing");
+}
+
+#[tokio::test]
 async fn an_export_passes_a_corrupt_record_and_says_so() {
     let directory = stopped_node().await;
     for (path, mut bytes) in files(directory.path()) {
