@@ -92,6 +92,16 @@ pub(crate) fn next_term(known: impl IntoIterator<Item = Term>) -> Result<Term, T
     if term > LAST_TAKEOVER_TERM { Err(TakeoverError::NoTermLeft) } else { Ok(Term(term)) }
 }
 
+/// The first term after the last takeover that may have been forced. The metadata keeps only the newest one,
+/// but each has added [`TAKEOVER_TERMS`].
+pub(crate) fn last_possible_cut(newest: Takeover) -> Option<Term> {
+    let earlier_takeovers = (newest.term.0 / TAKEOVER_TERMS).saturating_sub(1);
+    match newest.forced {
+        true => Some(newest.term),
+        false => (earlier_takeovers > 0).then_some(Term(earlier_takeovers * TAKEOVER_TERMS)),
+    }
+}
+
 /// Checks that a forced takeover by `me` loses only what no assigned disk has. Returns the terms of these disks.
 pub(crate) fn check_forced(
     me: &Standing,
@@ -200,6 +210,14 @@ mod tests {
         ] {
             assert_eq!(refused, Err(expected));
         }
+    }
+
+    #[test]
+    fn an_automatic_takeover_hides_no_earlier_forced_one() {
+        let cut = |term, forced| last_possible_cut(Takeover { term: Term(term), replica: ME, forced });
+        assert_eq!(cut(100_007, true), Some(Term(100_007)));
+        assert_eq!(cut(100_007, false), None);
+        assert_eq!(cut(200_012, false), Some(Term(100_000)));
     }
 
     #[test]

@@ -21,7 +21,7 @@ impl GroupCoordinators {
         let limits = Limits::of(&broker.config());
         let budgets = limits.budgets();
         let machine_broker = Arc::clone(&broker);
-        let new_machine = move |_, connections| {
+        let new_machine = move |_: &_, _, connections| {
             let (env, broker) = (machine_broker.env().clone(), Arc::clone(&machine_broker));
             let is_deleted = move |key: &OffsetKey, incarnation| {
                 broker.image().was_deleted(&key.topic, key.partition, incarnation)

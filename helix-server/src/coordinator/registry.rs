@@ -32,8 +32,8 @@ const MAX_WAITING_CALLS: usize = 1024;
 /// How long to wait before restarting a coordinator whose append was refused although the leadership goes on.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
-/// Makes the state machine for a leadership with this epoch.
-pub(super) type NewMachine<M> = Arc<dyn Fn(i32, Connections) -> M + Send + Sync>;
+/// Makes the state machine for a leadership of this partition with this epoch.
+pub(super) type NewMachine<M> = Arc<dyn Fn(&PartitionView, i32, Connections) -> M + Send + Sync>;
 
 /// The coordinators of this node that keep their logs in one topic.
 pub(crate) struct Coordinators<M: StateMachine> {
@@ -307,8 +307,13 @@ impl<M: StateMachine> Coordinators<M> {
         let leadership = LeadershipId { group: view.group, epoch };
         let handle = Handle { calls, stage: Arc::clone(&stage), view: Arc::clone(&view), epoch };
         self.handles.write().insert(partition, handle);
-        let log =
-            PartitionLog::new(Arc::clone(&self.broker), view, epoch, self.topic, Arc::clone(&self.failures));
+        let log = PartitionLog::new(
+            Arc::clone(&self.broker),
+            Arc::clone(&view),
+            epoch,
+            self.topic,
+            Arc::clone(&self.failures),
+        );
         let (topic, connections) = (self.topic, self.begin_tenure(partition, epoch));
         let (new_machine, deliver) = (Arc::clone(&self.new_machine), Arc::clone(&self.deliver));
         let env = self.broker.env().clone();
@@ -316,7 +321,7 @@ impl<M: StateMachine> Coordinators<M> {
             let new_runtime = |is_first| {
                 Runtime::new(
                     log.clone(),
-                    new_machine(epoch, connections.clone()),
+                    new_machine(&view, epoch, connections.clone()),
                     Arc::clone(&deliver),
                     is_first,
                 )

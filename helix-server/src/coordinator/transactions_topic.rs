@@ -18,6 +18,7 @@ use super::transactions::state::{Member, Phase};
 use super::transactions::{Retention, Transactions};
 use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::partition::view::PartitionView;
 
 /// The coordinators of transactions on this node.
 pub(crate) type TransactionCoordinators = Coordinators<Transactions>;
@@ -32,21 +33,14 @@ fn retention(broker: &Broker) -> Retention {
     }
 }
 
-fn was_forced(broker: &Broker) -> bool {
-    let image = broker.image();
-    let mut partitions =
-        image.topic_named(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
-    partitions.any(|it| image.takeovers().of(it.group).is_some_and(|last| last.forced))
-}
-
 impl TransactionCoordinators {
     pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
         let limits = Limits::of(&broker.config());
         let budgets = limits.budgets();
-        let new_machine = move |epoch, connections| {
+        let new_machine = move |view: &PartitionView, epoch, connections| {
             Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
-                .with_lost_ends(was_forced(&machine_broker))
+                .cut_in(view.transactions().cut_epoch)
         };
         let deliver: Deliver<Transactions> =
             Arc::new(move |Markers { id, marker, members, has_timed_out }| {

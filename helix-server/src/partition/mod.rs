@@ -168,12 +168,19 @@ impl Partition {
         if planted("producers-forgotten") {
             self.producers = Producers::default();
         }
+        self.locate_cut();
         self.view.set_leadership(Leadership { epoch: self.numbering.epoch_of(term), serving: true });
     }
 
-    /// An operator has forced the log to continue in this term, perhaps without its newest entries.
-    pub(crate) fn note_forced_takeover(&self, term: Term) {
-        let (epochs, epoch) = (self.view.epochs(), self.numbering.epoch_of(term));
+    /// The leader of this term was forced, or has won an unclean election. It may have lacked committed entries.
+    pub(crate) fn note_cut(&self, term: Term) {
+        let mut transactions = self.view.transactions();
+        transactions.cut_epoch = transactions.cut_epoch.max(Some(self.numbering.epoch_of(term)));
+    }
+
+    fn locate_cut(&self) {
+        let Some(epoch) = self.view.transactions().cut_epoch else { return };
+        let epochs = self.view.epochs();
         let first_later = epochs.entries().iter().find(|it| it.epoch >= epoch);
         self.view.transactions().cut_at =
             first_later.map_or(self.view.high_watermark(), |it| it.start_offset);

@@ -183,8 +183,9 @@ pub(crate) struct Transactions {
     /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
     /// marker is late even if the producer was forgotten in between.
     permitted: HashMap<i64, u64>,
-    /// A forced takeover has cut the log at this offset, so transactions from before may have lost their
-    /// markers.
+    /// The leader of this epoch may have lacked committed entries, and with them the ends of transactions.
+    pub(crate) cut_epoch: Option<i32>,
+    /// On a leader, the first offset of that epoch.
     pub(super) cut_at: i64,
 }
 

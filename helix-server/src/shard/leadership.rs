@@ -1,12 +1,16 @@
 //! Leadership of groups: announces it to clients and the cluster, and confirms it.
 
-use helix_raft::{GroupId, ReplicaId, Role, RoleChange, Status};
+use std::sync::atomic::Ordering;
+
+use helix_raft::{GroupId, ReplicaId, Role, RoleChange, Status, planted};
 use tokio::sync::oneshot;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::replica::Machine;
 use crate::cluster::leaders::{self, LeaderInfo};
+use crate::controller::takeover_rules::last_possible_cut;
 use crate::env::Event;
+use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
 use crate::partition::view::Leadership;
 use crate::shard::core::{Shard, TICK};
@@ -42,6 +46,22 @@ impl Shard {
         }
     }
 
+    /// A replica has won an election that doesn't prove that it has every committed entry.
+    pub(super) fn on_unclean_recovery(&mut self, group: GroupId) {
+        warn!(%group, "unclean recovery: too few replicas were sound after machine crashes or lost disks; the one with the longest log leads");
+        self.context.metrics.unclean_recovery();
+        if let Some((partition, status)) = self.replicas.partition(group).zip(self.raft.status(group)) {
+            partition.view().has_unnoted_loss.store(true, Ordering::Release);
+            if !planted("unclean-winner-trusts-ends") {
+                partition.note_cut(status.term);
+            }
+        }
+        self.context.env.show(group, &Event::UncleanRecovery);
+        if group == METADATA_GROUP {
+            self.suspend_votes();
+        }
+    }
+
     /// A replica leads and has applied an entry of its own term: it starts to serve clients and is announced
     /// to the cluster.
     pub(super) fn on_leader_ready(&mut self, group: GroupId) {
@@ -60,8 +80,8 @@ impl Shard {
         replica.announced = Some(status.term);
         self.context.env.show(group, &Event::Serving { term: status.term });
         if let Machine::Partition(partition) = &mut replica.machine {
-            if let Some(takeover) = self.context.image.load().takeovers().of(group).filter(|it| it.forced) {
-                partition.note_forced_takeover(takeover.term);
+            if let Some(term) = self.context.image.load().takeovers().of(group).and_then(last_possible_cut) {
+                partition.note_cut(term);
             }
             partition.start_serving(status.term);
         } else {

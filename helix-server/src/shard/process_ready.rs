@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use helix_raft::{
     Body, CommittedRange, Durability, Entry, GroupId, HardState, Index, ReadRequest, Ready, ReplicaId,
@@ -149,16 +148,7 @@ impl Shard {
             self.install(group, *snapshot);
         }
         if ready.unclean_recovery {
-            warn!(%group, "unclean recovery: too few replicas were sound after machine crashes or lost disks; the one with the longest log leads");
-            self.context.metrics.unclean_recovery();
-            self.context
-                .partitions
-                .get(group)
-                .inspect(|view| view.has_unnoted_loss.store(true, Ordering::Release));
-            self.context.env.show(group, &Event::UncleanRecovery);
-            if group == METADATA_GROUP {
-                self.suspend_votes();
-            }
+            self.on_unclean_recovery(group);
         }
         if ready.verified {
             self.assume_founders(group);

@@ -50,7 +50,7 @@ impl SchemaRegistry {
     pub(crate) fn new(broker: Arc<Broker>) -> Self {
         let (memory, env) = (Budget::new(broker.config().registry_limit().bytes), broker.env().clone());
         let budgets = vec![("schemas", memory.clone())];
-        let new_machine = Arc::new(move |_, _| Subjects::new(env.random_u64(), &memory));
+        let new_machine = Arc::new(move |_: &_, _, _| Subjects::new(env.random_u64(), &memory));
         Self {
             coordinators: Arc::new(Coordinators::new(
                 broker,

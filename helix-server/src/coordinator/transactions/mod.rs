@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::{Term, is_takeover_between, planted};
+use helix_raft::planted;
 use tokio::time::Instant;
 
 use self::call::{Answer, Granted, Listed, Markers, Origin, Request, TransactionCall, TransactionError};
@@ -96,8 +96,8 @@ pub(crate) struct Transactions {
     limits: Limits,
     /// The leader epoch of the partition.
     epoch: i32,
-    /// An operator has forced a partition of the topic to continue without its newest records.
-    may_have_lost_ends: bool,
+    /// The leader of this epoch may have lacked the partition's newest records.
+    cut_epoch: Option<i32>,
     table: Table,
     active: BTreeMap<Arc<str>, Activity>,
     wake: BTreeSet<(Instant, Arc<str>)>,
@@ -113,7 +113,7 @@ impl Transactions {
             retention,
             limits,
             epoch,
-            may_have_lost_ends: false,
+            cut_epoch: None,
             table,
             active,
             wake,
@@ -123,8 +123,8 @@ impl Transactions {
         }
     }
 
-    pub(super) fn with_lost_ends(self, may_have_lost_ends: bool) -> Self {
-        Self { may_have_lost_ends, ..self }
+    pub(super) fn cut_in(self, cut_epoch: Option<i32>) -> Self {
+        Self { cut_epoch, ..self }
     }
 
     /// Changes what goes on for an id, and then does all that is possible for it now.
@@ -202,20 +202,14 @@ impl Transactions {
             _ => Ok(()),
         };
         match admitted {
-            Ok(()) => Ok(self.abort_if_end_is_lost(state, &waiting.request).unwrap_or(step)),
+            Ok(()) => match self.cut_epoch {
+                Some(epoch) => rules::after_cut(state, &waiting.request, step, least_number(epoch)),
+                None => Ok(step),
+            },
             Err(Late::Certainly) => Err(TransactionError::OutdatedConnection),
             // Clients repeat the request on the same connection.
             Err(Late::Maybe) => Err(TransactionError::Concurrent),
         }
-    }
-
-    /// The request may begin the producer's next transaction, whose commit would then include aborted records.
-    fn abort_if_end_is_lost(&self, state: Option<&Transaction>, request: &Request) -> Option<Step> {
-        let state = state.filter(|it| self.may_have_lost_ends && it.phase == Phase::Ongoing)?;
-        let [began, now] = [state.number, least_number(self.epoch)].map(|number| Term(number >> 32));
-        let adds = matches!(request, Request::Join(join) if join.adds);
-        (adds && is_takeover_between(began, now))
-            .then(|| Step::WriteFirst(rules::aborted(state, Some(RaisedBy::Timeout))))
     }
 
     fn granted(&self, id: &str, is_written: bool) -> Answer {

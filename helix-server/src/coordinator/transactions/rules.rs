@@ -37,6 +37,28 @@ pub(super) fn decide(
     }
 }
 
+/// Revises a step for a partition that may have lost records. A state with a number below `first_sure` may lack
+/// an end, a beginning or an epoch. A commit could then include aborted records or miss its own, and a
+/// repeated epoch would make new batches look like duplicates. So that producer id ends.
+pub(super) fn after_cut(
+    state: Option<&Transaction>,
+    request: &Request,
+    step: Step,
+    first_sure: u64,
+) -> Result<Step, TransactionError> {
+    match (state, request) {
+        (Some(state), _) if state.number >= first_sure => Ok(step),
+        (Some(state), _) if state.phase == Phase::Ongoing => {
+            Ok(Step::WriteFirst(aborted(state, Some(RaisedBy::Timeout))))
+        }
+        (_, Request::Init(_)) if step == Step::Wait => Ok(step),
+        (_, Request::Init(request)) => {
+            Ok(Step::Write(empty(Producer { id: request.spare_id, epoch: 0 }, request, first_sure)))
+        }
+        _ => Err(TransactionError::Fenced),
+    }
+}
+
 fn empty(producer: Producer, request: &Init, number: u64) -> Transaction {
     Transaction {
         producer,

@@ -164,19 +164,38 @@ fn the_first_protocol_keeps_its_epoch_and_checks_partitions() {
 }
 
 #[test]
-fn after_a_forced_takeover_an_open_transaction_can_end_but_not_grow() {
-    for (was_forced, begins_another, expected) in
-        [(true, true, (1, false)), (true, false, (0, true)), (false, true, (0, true))]
+fn after_a_cut_an_open_transaction_is_aborted() {
+    for (is_cut, begins_another, expected) in
+        [(true, true, (1, false)), (true, false, (1, false)), (false, true, (0, true))]
     {
         let (mut world, producer) = World::at(0);
         world.ask(join(producer, 0, true)).unwrap();
-        world.machine.epoch += helix_raft::TAKEOVER_TERMS as i32;
         world.fail_over();
-        world.machine.may_have_lost_ends = was_forced;
-        let _joined = world.ask(join(producer, 0, begins_another));
+        world.machine.cut_epoch = is_cut.then_some(world.machine.epoch);
+        if begins_another {
+            let _joined = world.ask(join(producer, 0, true));
+        }
         assert_eq!(world.ask(end(producer, true, false)), if expected.1 { Ok(producer) } else { FENCED });
         assert_eq!(world.outcomes(), [expected]);
     }
+}
+
+#[test]
+fn after_a_cut_no_commit_counts_as_repeated_and_the_producer_gets_a_new_id() {
+    let (mut world, producer) = World::at(0);
+    world.ask(join(producer, 0, true)).unwrap();
+    world.ask(end(producer, true, false)).unwrap();
+    world.fail_over();
+    world.machine.cut_epoch = Some(world.machine.epoch);
+    assert_eq!(world.ask(end(producer, true, false)), FENCED);
+    assert_eq!(world.ask(join(producer, 0, true)), FENCED);
+
+    let next = Producer { id: 8, epoch: 0 };
+    for _repeated in 0..2 {
+        assert_eq!(world.ask(init(Some(producer))), Ok(next));
+    }
+    assert_eq!(world.ask(join(next, 0, true)), Ok(next));
+    assert_eq!(world.ask(end(next, true, false)), Ok(next));
 }
 
 #[test]

@@ -385,7 +385,8 @@ fn a_transaction_that_was_open_at_a_forced_takeover_takes_no_more_records() {
     let mut leader = Leader::new();
     let first = [leader.record(A, 0, Some(1))];
     assert_eq!(leader.offsets(first), [Ok(0)]);
-    leader.0.note_forced_takeover(Term(TERM.0 + 1));
+    leader.0.note_cut(Term(TERM.0 + 1));
+    leader.0.locate_cut();
     let later = [leader.record(B, 0, Some(1)), leader.record(B, 1, None), leader.record(A, 1, None)];
     assert_eq!(leader.offsets(later), [Ok(1), Ok(2), refused(TransactionRefusal::NotJoined)]);
     let next =

@@ -188,8 +188,11 @@ impl Outputs {
             .any(|it| self.ledger.has_lost(&it))
     }
 
-    pub(crate) fn was_forced(&self) -> bool {
-        self.ledger.witness().seen().count(Path::ForcedTakeover) > 0
+    /// Whether a leader may doubt that its log has the end of every transaction.
+    pub(crate) fn may_be_cut(&self) -> bool {
+        let seen = self.ledger.witness().seen();
+        seen.count(Path::ForcedTakeover) + seen.count(Path::UncleanRecovery) > 0
+            || seen.count(Path::Takeover) > 1
     }
 
     pub(crate) async fn lost(&self) {

@@ -261,8 +261,10 @@ impl Transactor {
         match error {
             ProducerFenced | InvalidProducerEpoch => self.outputs.reach(Path::ProducerFenced),
             // The partition can't know whether it has lost the end of this transaction.
-            TransactionAbortable | InvalidTxnState if key == ApiKey::Produce && self.outputs.was_forced() => {
+            TransactionAbortable | InvalidTxnState if key == ApiKey::Produce && self.outputs.may_be_cut() => {
             }
+            // The coordinator has given the twin a new producer id.
+            ResponseError::InvalidProducerIdMapping if self.outputs.may_be_cut() => {}
             _ => self.outputs.report(&format!("{:?} gets {error:?} for {key:?}", self.sender)),
         }
         Broken

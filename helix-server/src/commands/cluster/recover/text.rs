@@ -86,25 +86,33 @@ fn of_corruption(plan: &Plan) -> String {
 fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     let metadata = plan.metadata.as_ref().filter(|it| it.loss != Loss::None).map(|_| {
         "The latest changes of the metadata may be LOST: new topics, configurations, users and ACLs vanish, and \
-         deleted ones return."
-            .to_owned()
-    });
-    let is_losing = plan.partitions.iter().any(|it| it.loss != Loss::None);
-    let transactions = (plan.has_transactions && is_losing).then(|| {
-        "The last transactions may be aborted, partly committed or hanging, even if they were acknowledged. \
-         Afterwards, see `helix-server transactions list`."
+         deleted ones return. An earlier, shorter retention deletes records at once, unless their topic is tiered."
             .to_owned()
     });
     [
         metadata,
         of_older_metadata(plan),
         of_former_disks(plan),
-        transactions,
+        of_transactions(plan),
         of_forgotten_topics(plan),
         without_history(plan),
     ]
     .into_iter()
     .flatten()
+}
+
+fn of_transactions(plan: &Plan) -> Option<String> {
+    let harm = if plan.partitions.iter().any(|it| it.loss != Loss::None) {
+        "The last transactions may be aborted, partly committed or hanging, even if they were acknowledged. An \
+         aborted one may be committed with the next."
+    } else if plan.partitions.iter().any(|it| !matches!(it.choice, Choice::Election(_))) {
+        "Open transactions may be aborted."
+    } else {
+        return None;
+    };
+    let advice =
+        "Afterwards, restart the producers that are fenced, and see `helix-server transactions list`.";
+    plan.has_transactions.then(|| format!("{harm} {advice}"))
 }
 
 fn of_forgotten_topics(plan: &Plan) -> Option<String> {
