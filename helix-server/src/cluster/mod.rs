@@ -24,6 +24,7 @@ use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::UserCallMessage;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
+use crate::peers::hello::Refusal;
 use crate::peers::{NotSent, PeerMarks, PeersHandle, RegisteredNode};
 
 /// Sends to the other nodes. In a cluster of one node it does nothing.
@@ -131,6 +132,11 @@ impl ClusterLink {
         }
         let (identity, abilities) = self.peers.as_ref()?.abilities_of(node)?;
         Some((identity.replica, abilities.levels))
+    }
+
+    /// Why a running node refuses this one, if it does.
+    pub(crate) fn refusal_by(&self, node: NodeId) -> Option<Refusal> {
+        self.peers.as_ref()?.refusal_by(node)
     }
 
     /// For how long a node of the first release has been connected; `None` for other nodes.

@@ -12,6 +12,7 @@
 //! DIR/partitions  the topic and number of each log, for `helix-server export`
 //! DIR/peer-marks  how far the disks of the other nodes have come
 //! DIR/retired     the ids of the log directories that were given up or removed
+//! DIR/removed     the cluster has given up this disk
 //! DIR/ballast     space for a start on a full disk
 //! DIR/admin.sock  reaches the running node, for its own user
 //! ```

@@ -25,6 +25,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::durable::founded::FoundedCluster;
+use crate::durable::removed;
 use crate::durable::secondary::Owner;
 use crate::durable::state_file::StateFile;
 use crate::durable::suspect::SuspectLogUpdate;
@@ -86,12 +87,17 @@ impl Engine {
         parts.has_left.get() && !parts.image.load().removed_disks().contains_key(&self.me.replica)
     }
 
-    /// If the node has left its cluster, force may have given up its partitions with one or two replicas.
-    pub(super) async fn keep_sole_replicas(&self, parts: &Parts) {
+    /// If the node was removed while it was away, it saves its partitions with one or two replicas, which force
+    /// may have given up. Then it notes its removal.
+    pub(super) async fn prepare_for_removal(&self, parts: &Parts) {
         let opened = self.followed.clone().wait_for(|(_, image)| image.was_allocated(METADATA_GROUP)).await;
         if opened.is_ok() && self.was_removed_while_away(parts) {
             for file in parts.shards.sole_replicas().await {
                 let _has_logged = parts.env.spawn_blocking(move || file.write()).await;
+            }
+            let (directory, disk) = (Arc::clone(&self.dirs.primary().root), self.me.replica);
+            if let Ok(Err(error)) = parts.env.spawn_blocking(move || removed::note(&*directory, disk)).await {
+                tracing::warn!(%error, "can't note that this node has left the cluster: keep it stopped");
             }
         }
     }

@@ -72,6 +72,7 @@ use crate::config::{ServerConfig, WriteDurability};
 use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
+use crate::durable::removed;
 use crate::durable::vote_writer::VoteWriter;
 use crate::env::{Env, Job, PeerListener, Task};
 use crate::monitor::recorder::Recorder;
@@ -164,6 +165,13 @@ async fn run_node(
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
     let storage = storage::open(&parts)?;
+    if storage.is_removed()? && !helix_raft::planted("removal-is-forgotten") {
+        warn!(
+            "if the node was given up by mistake, delete the file `{}` in its data directory",
+            removed::FILE
+        );
+        return Err(NodeError::Removed(parts.config.node_id));
+    }
     let disk = DiskWatch::start(&parts, &storage.dirs);
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
@@ -508,7 +516,7 @@ async fn serve(
         error!(%error, "the coordinator task failed");
     }
     if parts.has_left.get() {
-        engine.keep_sole_replicas(parts).await;
+        engine.prepare_for_removal(parts).await;
     }
     drop(services);
     id_owner.abort();

@@ -21,6 +21,7 @@ use crate::durable::directories::{DirChange, DirId};
 use crate::durable::directory_match::Trust;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::layout::{DataDir, OpenDataDirError, PEER_MARKS_FILE};
+use crate::durable::removed;
 use crate::durable::start::StartContext;
 use crate::durable::state::WriteMode;
 use crate::durable::state_file::{self, StartError, Starting, StateFile, SyncedChangeError};
@@ -79,6 +80,10 @@ pub(super) struct Storage {
 }
 
 impl Storage {
+    pub(super) fn is_removed(&self) -> Result<bool, OpenStorageError> {
+        removed::is_noted(&*self.dirs.primary().root, self.state.state().replica).map_err(io("a note"))
+    }
+
     /// The node has found its cluster.
     pub(super) fn confirm_directories(&mut self, founded: &FoundedCluster) -> Result<(), OpenStorageError> {
         self.unconfirmed.confirm(founded, &self.dirs, &mut self.state).map_err(io(LOG_DIRS))

@@ -16,7 +16,7 @@ use super::control::{self, ControlMessage};
 use super::events::PeerEvents;
 use super::frame::FrameError;
 use super::heartbeats::HeartbeatService;
-use super::hello::{Abilities, Identity, Lane, Protocol};
+use super::hello::{Abilities, Identity, Lane, Protocol, Refusal};
 use super::marks::PeerMarks;
 use super::options::{PeersOptions, RegisteredNode, StartPeersError};
 use super::queue::{NotSent, Outgoing, Part};
@@ -228,6 +228,11 @@ impl PeersHandle {
     pub fn abilities_of(&self, node: NodeId) -> Option<(Identity, Abilities)> {
         let connected = self.context.roster.link_to(node)?.control_connection()?;
         Some((connected.identity, connected.abilities.clone()))
+    }
+
+    /// Why a running node refuses this one, if it does.
+    pub(crate) fn refusal_by(&self, node: NodeId) -> Option<Refusal> {
+        *self.context.roster.link_to(node)?.refusal.lock()
     }
 
     /// The version of the messages on the control connection to a node, while there is one.

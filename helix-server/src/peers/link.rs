@@ -67,6 +67,8 @@ pub(super) struct Link {
     ended: watch::Sender<bool>,
     /// The factor for the age at which silent connections are renewed.
     patience: Mutex<u32>,
+    /// Why the node has refused the last attempt to connect, if it runs and the reason lies with this one.
+    pub(super) refusal: Mutex<Option<Refusal>>,
     control: LaneLink,
     streams: Vec<Stream>,
     choice: StreamChoice,
@@ -157,6 +159,7 @@ impl Link {
             unconfirmed_since: Mutex::new(Some(Instant::now())),
             ended: watch::Sender::new(false),
             patience: Mutex::new(1),
+            refusal: Mutex::default(),
             control: LaneLink::new(SendQueue::new(limits.control_queue_bytes)),
             streams: (0..streams).map(stream).collect(),
             connecting: Budget::new(1),
@@ -334,6 +337,20 @@ impl ConnectError {
         )
     }
 
+    fn refusal_of_this_node(&self) -> Option<Refusal> {
+        match self {
+            Self::Rejected(
+                refusal @ (Refusal::RestoredCopy { .. }
+                | Refusal::OldIncarnation { .. }
+                | Refusal::NodeIsRunning { .. }
+                | Refusal::BelowLevel { .. }
+                | Refusal::OtherVersion
+                | Refusal::Unknown),
+            ) if !helix_raft::planted("refusing-node-is-down") => Some(*refusal),
+            _ => None,
+        }
+    }
+
     fn state(&self) -> PeerState {
         match self {
             Self::Refused => PeerState::Refused,
@@ -414,6 +431,9 @@ async fn keep_connected(
             _ = renewals.changed() => continue,
             attempt = attempt => attempt,
         };
+        if lane == Lane::Control {
+            *link.refusal.lock() = attempt.as_ref().err().and_then(ConnectError::refusal_of_this_node);
+        }
         let wait = match attempt {
             Ok((stream, connected)) => {
                 failure_log = FailureLog::default();

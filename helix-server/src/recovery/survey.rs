@@ -49,7 +49,8 @@ pub(crate) fn heard_nodes(broker: &Broker) -> BTreeSet<NodeId> {
     nodes
 }
 
-/// The nodes that neither this one nor a witness reaches, each with the time since then.
+/// The nodes that neither this one nor a witness reaches, each with the time since then. One that refuses
+/// this node is running.
 pub(crate) fn down_nodes(broker: &Broker) -> Vec<(NodeId, Duration)> {
     let (image, founded, cluster) = (broker.image(), &broker.parts.founded, &broker.parts.cluster);
     let down_for = |node: NodeId| {
@@ -60,7 +61,7 @@ pub(crate) fn down_nodes(broker: &Broker) -> Vec<(NodeId, Duration)> {
     };
     levels::nodes(founded, &image)
         .into_iter()
-        .filter(|node| *node != broker.node())
+        .filter(|node| *node != broker.node() && cluster.refusal_by(*node).is_none())
         .filter_map(down_for)
         .collect()
 }

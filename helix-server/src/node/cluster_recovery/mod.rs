@@ -88,9 +88,22 @@ impl ClusterRecovery {
 
 async fn make_plan(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
     check_known(broker, lost)?;
+    check_accepted(broker)?;
     let (id, made_by) =
         (broker.env().random_u64() >> 11, Some((broker.node(), broker.cluster_id().to_string())));
     Ok(Plan { id, made_by, ..plan::make(broker, lost, Patience::Long).await })
+}
+
+/// A node that the others refuse can't see the cluster, so its plan would be wrong.
+fn check_accepted(broker: &Broker) -> Result<(), String> {
+    for node in levels::nodes(&broker.parts.founded, &broker.image()) {
+        if let Some(refusal) = broker.parts.cluster.refusal_by(node) {
+            return Err(format!(
+                "run this command on node {node}. It is running, and refuses this node: {refusal}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A node that has been removed may be named again, so that the command can be repeated.

@@ -183,6 +183,39 @@ fn a_lost_node_that_thaws_hands_no_leadership_to_another() {
     });
 }
 
+#[test]
+fn a_lost_node_remembers_its_removal() {
+    block_on(async {
+        let mut world = cluster([4, 5]).await;
+        kill(&mut world, &[4, 5]);
+        settle().await;
+        recover(&world, &[4, 5]).await;
+        world.machines[3].prepare_to_leave();
+        for _start in 0..2 {
+            world.machines[3].start();
+            settle().await;
+            assert!(matches!(world.machines[3].reap().await, Some(Ended::Removed)));
+            cut_off(&world, 3);
+        }
+    });
+}
+
+#[test]
+fn a_node_that_the_others_refuse_does_not_give_them_up() {
+    block_on(async {
+        let mut world = start(calm_plan(3, 0)).await;
+        let copy = world.machines[0].copy_disks();
+        leader(&world).await;
+        settle().await;
+        settle().await;
+        world.machines[0].restore_disks(copy);
+        assert!(!starts(&mut world, 0).await);
+        let socket = world.machines[0].admin_socket().expect("it runs");
+        let refusal = socket.ask(json!({ "plan": { "lost": [2, 3] } })).await.unwrap_err();
+        assert!(refusal.contains("run this command on node 2"), "{refusal}");
+    });
+}
+
 /// Node 1 is down while `meanwhile` runs. Then nodes 2 and 3 die, and node 1 starts.
 async fn with_old_survivor(meanwhile: impl AsyncFnOnce(&mut World)) -> World {
     let mut world = start(Plan { synced: true, spares: 1, ..calm_plan(3, 0) }).await;
