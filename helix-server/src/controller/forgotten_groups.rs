@@ -6,11 +6,13 @@
 
 use std::ops::Range;
 
-use helix_raft::GroupId;
+use helix_raft::{GroupId, TAKEOVER_TERMS};
 use serde::{Deserialize, Serialize};
 
 /// A takeover raises the term by 100,000, so it skips 100 million ids. All ids stay exact in JavaScript.
 const GROUPS_PER_TERM: u64 = 1000;
+/// A stray folder in the store must not use up all terms.
+const MAX_UNKNOWN_TAKEOVERS: u64 = 100;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ForgottenGroups(Vec<Range<u64>>);
@@ -21,6 +23,12 @@ impl ForgottenGroups {
         let end = next_group + terms.min(u32::MAX.into()) * GROUPS_PER_TERM;
         self.0.push(next_group..end);
         end
+    }
+
+    /// How many terms skip every id up to `used`. `None` for an id that no likely number of recoveries gives.
+    pub(super) fn terms_to_skip(next_group: u64, used: GroupId) -> Option<u64> {
+        let terms = used.0.checked_sub(next_group)? / GROUPS_PER_TERM + 1;
+        Some(terms).filter(|it| *it <= MAX_UNKNOWN_TAKEOVERS * TAKEOVER_TERMS)
     }
 
     pub(crate) fn contains(&self, group: GroupId) -> bool {

@@ -488,6 +488,11 @@ impl ClusterImage {
         self.term = term;
     }
 
+    /// The term of an unknown recovery, from another disk, that has given out this group id.
+    pub(crate) fn term_that_gave(&self, group: GroupId) -> Option<helix_raft::Term> {
+        Some(helix_raft::Term(self.term + ForgottenGroups::terms_to_skip(self.next_group, group)?))
+    }
+
     /// Whether an operator has ever forced the metadata, which may then have lost any change.
     pub(crate) const fn was_taken_over(&self) -> bool {
         helix_raft::is_takeover_between(helix_raft::Term(0), helix_raft::Term(self.term))

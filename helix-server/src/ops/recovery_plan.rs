@@ -31,7 +31,8 @@ pub(crate) enum ClusterRequest {
     /// Responds with a [`Plan`] that gives up these nodes.
     Plan {
         lost: BTreeSet<NodeId>,
-        /// The node need not remember it, so no script that polls displaces a plan that waits for its confirmation.
+        /// The node need not remember it, so no script that polls displaces a plan that waits for its
+        /// confirmation.
         #[serde(default)]
         is_only_shown: bool,
     },

@@ -13,6 +13,7 @@ use crate::broker::Broker;
 use crate::config::tiering::{ENABLE, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
 use crate::controller::image::{PartitionImage, TopicImage};
+use crate::controller::internal_topics::is_coordinated;
 use crate::ids::NodeId;
 use crate::levels::Level;
 use crate::partition::history::History;
@@ -27,15 +28,53 @@ pub(super) const STORE_REQUESTS_AT_ONCE: usize = 32;
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
 /// Switching tiering off keeps the history.
-pub(crate) fn may_have_some(configs: &BTreeMap<String, String>) -> bool {
-    is_enabled(configs)
-        || (configs.contains_key(ENABLE) && !configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it)))
+fn is_or_was_tiered(configs: &BTreeMap<String, String>) -> bool {
+    is_enabled(configs) || (configs.contains_key(ENABLE) && !is_given_up(configs))
+}
+
+fn is_given_up(configs: &BTreeMap<String, String>) -> bool {
+    !is_enabled(configs) && configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it))
+}
+
+/// Which partitions may have history. The settings of their topics can't tell, because a forced recovery of
+/// the metadata takes changes back.
+pub(crate) struct Listing {
+    /// The groups that the store has descriptions of.
+    pub(crate) described: BTreeSet<GroupId>,
+    /// Settings may be lost, and the store doesn't say which.
+    suspects_all: bool,
+}
+
+impl Listing {
+    pub(crate) async fn read(broker: &Broker, may_have_lost_settings: bool, until: Instant) -> Self {
+        let tier = broker.tier();
+        if !tier.has_level() || !tier.remote.exists() || planted("settings-hide-history") {
+            return Self { described: BTreeSet::new(), suspects_all: false };
+        }
+        let described = timeout_at(until, described_groups(broker)).await.ok().and_then(Result::ok);
+        let suspects_all = may_have_lost_settings
+            && !planted("silent-store-has-nothing")
+            && (described.is_none() || timeout_at(until, looks_unused(broker)).await.unwrap_or(true));
+        Self { described: described.unwrap_or_default(), suspects_all }
+    }
+
+    /// Whether the partition must not continue before the store has told of its history.
+    pub(crate) fn waits_for_store(&self, topic: &TopicImage, group: GroupId) -> bool {
+        let is_suspect = self.described.contains(&group) || (self.suspects_all && !is_coordinated(topic));
+        is_or_was_tiered(&topic.configs) || (is_suspect && !is_given_up(&topic.configs))
+    }
+
+    pub(crate) fn may_have_history(&self, topic: &TopicImage, group: GroupId) -> bool {
+        self.waits_for_store(topic, group) || self.described.contains(&group)
+    }
 }
 
 pub(crate) struct Found {
     pub(crate) offsets: Range<i64>,
     /// What lets a replica continue after them.
     pub(crate) attachment: Attachment,
+    /// Those of its topic, when it was last described.
+    pub(crate) configs: BTreeMap<String, String>,
 }
 
 /// Why no replica can continue after the history.
@@ -60,16 +99,23 @@ impl From<StoreError> for HistoryError {
     }
 }
 
-/// The groups that the store has descriptions of. Their topics' settings can't tell, because a forced recovery
-/// of the metadata takes changes back.
-pub(crate) async fn described_groups(broker: &Broker) -> Result<BTreeSet<GroupId>, StoreError> {
+async fn described_groups(broker: &Broker) -> Result<BTreeSet<GroupId>, StoreError> {
     let (tier, cluster) = (broker.tier(), broker.cluster_id());
-    if !tier.has_level() || !tier.remote.exists() || planted("settings-hide-history") {
-        return Ok(BTreeSet::new());
-    }
     let parent = format!("{cluster}/{DESCRIPTIONS}");
     let folders = tier.remote.call(|store| async move { store.folders(&parent).await }).await?;
     Ok(folders.iter().filter_map(|it| it.rsplit('/').next()?.parse().ok().map(GroupId)).collect())
+}
+
+/// Whether the store has no token of any missing node, as an empty mount point.
+async fn looks_unused(broker: &Broker) -> bool {
+    let image = broker.image();
+    let missing = Vec::from_iter(image.brokers().map(|it| it.node).filter(|node| !broker.is_running(*node)));
+    // Releases below that level leave no tokens.
+    if missing.is_empty() || image.levels().helix() < Level::ATTACHMENTS {
+        return false;
+    }
+    let members = broker.tier().remote.members(broker.cluster_id()).await;
+    !members.is_ok_and(|it| it.tokens.iter().any(|(node, _)| missing.contains(node)))
 }
 
 /// The names of the topics that these groups have belonged to. It is `group-ID` if the description is
@@ -101,8 +147,9 @@ pub(crate) async fn find(
     match description(broker, partition.group).await? {
         // The metadata has forgotten that topic, and has given its group to this one.
         Some((description, _)) if description.topic.id != topic.topic_id => Ok(None),
-        Some((Description { attachment, .. }, history)) => {
-            let found = Found { offsets: history.log_start..attachment.end(), attachment };
+        Some((Description { attachment, topic, .. }, history)) => {
+            let found =
+                Found { offsets: history.log_start..attachment.end(), attachment, configs: topic.configs };
             Ok(Some(found).filter(|it| it.offsets.end > 0))
         }
         None => {

@@ -67,12 +67,14 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
         plan.metadata =
             Some(group_plan("", 0, METADATA_GROUP, &cluster.metadata_facts(&broker.parts.founded)));
         plan.unknown_node = cluster.unknown_node_ahead(broker, patience).await;
-    } else if offline.is_empty() {
-        return plan;
-    } else {
+    } else if !offline.is_empty() {
         plan.unregistered = cluster.unregistered_nodes();
+    } else if !image.was_taken_over() {
+        return plan;
     }
-    let mut histories = stored::look_up(broker, &offline, Instant::now() + patience.limit()).await;
+    let may_have_lost_entries = may_have_lost_entries(&image, plan.metadata.as_ref());
+    let mut histories =
+        stored::look_up(broker, &offline, may_have_lost_entries, Instant::now() + patience.limit()).await;
     for (topic, number, partition) in offline {
         let facts = Facts {
             stored: histories.of_groups.remove(&partition.group).unwrap_or_default(),
@@ -91,6 +93,10 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
     }
 }
 
+fn may_have_lost_entries(image: &ClusterImage, metadata: Option<&GroupPlan>) -> bool {
+    metadata.is_some_and(|it| it.loss != Loss::None) || image.was_taken_over()
+}
+
 /// Metadata that may have lost entries can't rule out the setting, a vote or a takeover.
 fn may_have_shrunk(
     image: &ClusterImage,
@@ -98,9 +104,9 @@ fn may_have_shrunk(
     topic: &TopicImage,
     group: GroupId,
 ) -> bool {
-    let may_have_lost_entries = metadata.is_some_and(|it| it.loss != Loss::None) || image.was_taken_over();
     let is_vote_unknown = metadata.is_some() || image.arbiter().suspended().contains(&group);
-    (may_have_lost_entries && !planted("old-metadata-is-trusted")) || (topic.shrinks_isr() && is_vote_unknown)
+    (may_have_lost_entries(image, metadata) && !planted("old-metadata-is-trusted"))
+        || (topic.shrinks_isr() && is_vote_unknown)
 }
 
 fn closed_nodes(broker: &Broker, plan: &Plan) -> BTreeSet<NodeId> {

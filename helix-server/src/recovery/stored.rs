@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use helix_raft::GroupId;
 use tokio::time::{Instant, timeout_at};
 
-use super::history::{self, STORE_REQUESTS_AT_ONCE};
+use super::history::{self, Listing, STORE_REQUESTS_AT_ONCE};
 use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
 use crate::controller::hosted::Named;
@@ -23,12 +23,15 @@ pub(super) struct Histories {
 }
 
 /// Looks up the partitions without a leader. What takes longer than `until` counts as unknown.
-pub(super) async fn look_up(broker: &Broker, offline: &[Named<'_>], until: Instant) -> Histories {
-    let listing = timeout_at(until, history::described_groups(broker)).await;
-    let described = listing.ok().and_then(Result::ok).unwrap_or_default();
-    let may_have_history = |(topic, _, partition): &&Named<'_>| {
-        history::may_have_some(&topic.configs) || described.contains(&partition.group)
-    };
+pub(super) async fn look_up(
+    broker: &Broker,
+    offline: &[Named<'_>],
+    may_have_lost_settings: bool,
+    until: Instant,
+) -> Histories {
+    let listing = Listing::read(broker, may_have_lost_settings, until).await;
+    let may_have_history =
+        |(topic, _, partition): &&Named<'_>| listing.may_have_history(topic, partition.group);
     let lookups =
         Vec::from_iter(offline.iter().filter(may_have_history).map(|it| of_one(broker, *it, until)));
     let of_groups = stream::iter(lookups).buffered(STORE_REQUESTS_AT_ONCE).collect().await;
@@ -37,7 +40,8 @@ pub(super) async fn look_up(broker: &Broker, offline: &[Named<'_>], until: Insta
     let folders = image.attachments().values().flat_map(Attachment::folders);
     let attached =
         BTreeSet::from_iter(folders.filter(|it| it.cluster == broker.cluster_id()).map(|it| it.group));
-    let forgotten = described
+    let forgotten = listing
+        .described
         .iter()
         .copied()
         .filter(|group| !image.knows_creation_of(*group) && !attached.contains(group));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use helix_raft::{GroupId, Index, ReplicaId, Takeover, Term};
+use helix_raft::{GroupId, Index, ReplicaId, Takeover, Term, planted};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -19,6 +19,7 @@ use crate::controller::takeover_rules::{
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::levels::Level;
 use crate::ops::force_election::Forced;
+use crate::recovery::history::Listing;
 
 /// How long the other nodes may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -83,8 +84,10 @@ impl Request<'_> {
         disks: &[ReplicaAssignment],
         own: &Standing,
     ) -> Forced {
+        let known_to_store = self.term_known_to_store().await;
         let standings = self.ask([(METADATA_GROUP, disks)].into_iter()).await;
-        match self.decide(METADATA_GROUP, disks, own, &standings, false) {
+        let decided = self.decide(METADATA_GROUP, disks, own, &standings, false);
+        match decided.and_then(|it| Ok(Takeover { term: it.term.max(next_term(known_to_store)?), ..it })) {
             Ok(takeover) => {
                 warn!(
                     "an operator forces a takeover of the metadata: changes that only replaced disks have are lost"
@@ -94,6 +97,13 @@ impl Request<'_> {
             }
             Err(refused) => Forced::Refused(refused.to_string()),
         }
+    }
+
+    /// An earlier recovery, from a disk that is lost too, may have left history under the next group ids.
+    async fn term_known_to_store(&self) -> Option<Term> {
+        let listing = Listing::read(self.broker, false, Instant::now() + ANSWER_TIMEOUT).await;
+        let terms = listing.described.iter().filter_map(|group| self.image.term_that_gave(*group));
+        terms.max().filter(|_| !planted("second-recovery-repeats-ids"))
     }
 
     fn decide(

@@ -5,23 +5,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use helix_raft::GroupId;
-use tokio::time::{Instant, timeout, timeout_at};
+use helix_raft::{GroupId, planted};
+use tokio::time::{Instant, timeout_at};
 
-use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT};
+use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT, retention};
 use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
 use crate::controller::hosted::Named;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::recovery::history::{
-    DELETE_ON_DISABLE, Found, HistoryError, described_groups, find, may_have_some,
-};
+use crate::recovery::history::{DELETE_ON_DISABLE, Found, HistoryError, Listing, find};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// No failure of the store holds up other topics for longer.
+/// Unless settings may be lost, no failure of the store holds up other topics for longer.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 32;
 
@@ -29,16 +27,19 @@ const AT_ONCE: usize = 32;
 struct Candidate<'a> {
     topic: &'a TopicImage,
     partition: &'a PartitionImage,
-    is_tiered: bool,
+    waits_for_store: bool,
     log_end: i64,
 }
 
+type Searched<'a> = (Candidate<'a>, Result<Option<Found>, HistoryError>);
+
 impl<'a> Candidate<'a> {
     /// A log may have had history whatever its topic's settings say now.
-    fn of(broker: &Broker, (topic, _, partition): Named<'a>, described: &BTreeSet<GroupId>) -> Option<Self> {
-        let (is_tiered, log_end) = (may_have_some(&topic.configs), log_end(broker, partition.group));
-        let may_have_history = is_tiered || log_end == 0 || described.contains(&partition.group);
-        may_have_history.then_some(Self { topic, partition, is_tiered, log_end })
+    fn of(broker: &Broker, (topic, _, partition): Named<'a>, listing: &Listing) -> Option<Self> {
+        let group = partition.group;
+        let (waits_for_store, log_end) = (listing.waits_for_store(topic, group), log_end(broker, group));
+        let may_have_history = log_end == 0 || listing.may_have_history(topic, group);
+        may_have_history.then_some(Self { topic, partition, waits_for_store, log_end })
     }
 }
 
@@ -56,19 +57,21 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
         return Vec::new();
     }
     let (deadline, mut found, mut refused) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
-    let listing = timeout(LISTING_TIMEOUT, described_groups(broker)).await;
-    let described = listing.ok().and_then(Result::ok).unwrap_or_default();
-    let candidates = named.into_iter().filter_map(|it| Candidate::of(broker, it, &described));
+    let may_have_lost_settings = broker.image().was_taken_over();
+    let listing = Listing::read(broker, may_have_lost_settings, Instant::now() + LISTING_TIMEOUT).await;
+    let candidates = named.into_iter().filter_map(|it| Candidate::of(broker, it, &listing));
     let searches = Vec::from_iter(candidates.map(|it| search(broker, it, deadline)));
-    for (Candidate { partition, is_tiered, log_end, .. }, outcome) in
-        stream::iter(searches).buffered(AT_ONCE).collect::<Vec<_>>().await
-    {
+    let mut outcomes = stream::iter(searches).buffered(AT_ONCE).collect::<Vec<_>>().await;
+    if may_have_lost_settings && !planted("lost-retention-deletes") {
+        restore_retention(broker, &mut outcomes).await;
+    }
+    for (Candidate { partition, waits_for_store, log_end, .. }, outcome) in outcomes {
         let group = partition.group;
         match outcome {
             Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
             // This replica reaches as far, so it reuses none of those offsets.
             Err(HistoryError::NotDescribed { end }) if end <= log_end => {}
-            Err(why) if is_tiered => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
+            Err(why) if waits_for_store => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
                      remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
             // No failure of the store holds up other topics.
             Err(_) if log_end > 0 => {}
@@ -87,11 +90,24 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
     refused
 }
 
-async fn search<'a>(
-    broker: &Broker,
-    candidate: Candidate<'a>,
-    deadline: Instant,
-) -> (Candidate<'a>, Result<Option<Found>, HistoryError>) {
+/// A partition whose retention can't be restored must wait, as one whose history is unknown.
+async fn restore_retention(broker: &Broker, outcomes: &mut [Searched<'_>]) {
+    let mut failure = None;
+    for (Candidate { topic, .. }, outcome) in outcomes {
+        let Ok(Some(found)) = outcome else { continue };
+        let image = broker.image();
+        // An earlier partition may have restored it.
+        let current = image.topic_named(&topic.name).filter(|it| it.topic_id == topic.topic_id);
+        if let Some(current) = current.filter(|_| failure.is_none()) {
+            failure = retention::restore(broker, current, &found.configs).await.err();
+        }
+        if let Some(error) = &failure {
+            *outcome = Err(HistoryError::Unavailable(format!("its retention can't be restored ({error})")));
+        }
+    }
+}
+
+async fn search<'a>(broker: &Broker, candidate: Candidate<'a>, deadline: Instant) -> Searched<'a> {
     let outcome = timeout_at(deadline, find(broker, candidate.topic, candidate.partition)).await;
     (candidate, outcome.unwrap_or(Err(HistoryError::Unavailable("the store is slow".to_owned()))))
 }

@@ -4,6 +4,7 @@
 pub(super) mod automatic;
 pub(super) mod forced;
 pub(super) mod history;
+mod retention;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -12,12 +12,16 @@ use super::moves::{move_to, settle, stop};
 use super::pairs::configure;
 use super::tiering::{cluster, read, stop_store, untiered, write};
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
-use crate::clients::ledger::Partition;
+use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::{admin, reader};
 use crate::machine::Machine;
 use crate::network::Place;
 use crate::plan::{Extras, FewReplicas, Plan, Shrinking, TOPIC};
 use crate::world::World;
+
+type Setting = (&'static str, &'static str);
+
+const TIERED: Setting = ("remote.storage.enable", "true");
 
 fn plan(nodes: usize) -> Plan {
     Plan {
@@ -186,24 +190,26 @@ async fn write_history(world: &World, to: &Partition) {
     settle().await;
 }
 
+/// Only node 1 runs. It has missed these settings of the returned partition, and the records from offset 1 to 12.
+async fn with_old_metadata(before: &[Setting], missed: &[Setting]) -> (World, Partition) {
+    let mut world = start(plan(3)).await;
+    let twin = untiered(&world).await;
+    admin::configure(&world.nodes, Some(&twin.topic), &[before, &[("segment.ms", "1000")]].concat()).await;
+    assert_eq!(write(&world, &twin).await, 0);
+    settle().await;
+    world.machines[0].kill_process();
+    admin::configure(&world.nodes, Some(&twin.topic), missed).await;
+    write_history(&world, &twin).await;
+    world.machines[1..].iter_mut().for_each(Machine::kill_process);
+    world.machines[0].start();
+    settle().await;
+    (world, twin)
+}
+
 #[test]
 fn history_is_found_although_the_metadata_has_lost_its_setting() {
     block_on(async {
-        let mut world = start(plan(3)).await;
-        let twin = untiered(&world).await;
-        assert_eq!(write(&world, &twin).await, 0);
-        settle().await;
-        world.machines[0].kill_process();
-        admin::configure(
-            &world.nodes,
-            Some(&twin.topic),
-            &[("remote.storage.enable", "true"), ("segment.ms", "1000")],
-        )
-        .await;
-        write_history(&world, &twin).await;
-        world.machines[1..].iter_mut().for_each(Machine::kill_process);
-        world.machines[0].start();
-        settle().await;
+        let (world, twin) = with_old_metadata(&[], &[TIERED]).await;
         let shown = lost_nodes::recover(&world, &[2, 3]).await;
         let planned =
             shown["partitions"].as_array().unwrap().iter().find(|it| it["topic"] == twin.topic).unwrap();
@@ -213,6 +219,63 @@ fn history_is_found_although_the_metadata_has_lost_its_setting() {
         );
         settle().await;
         assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13));
+    });
+}
+
+#[test]
+fn after_a_loss_of_metadata_every_topic_waits_for_the_store() {
+    for is_unmounted in [false, true] {
+        block_on(async {
+            let (mut world, twin) = with_old_metadata(&[], &[TIERED]).await;
+            match is_unmounted {
+                true => unmount(&mut world, 0).await,
+                false => stop_store(&world, 100_000),
+            }
+            let shown = lost_nodes::plan(&world, &[2, 3]).await;
+            for _ in 0..20 {
+                lost_nodes::round(&world, &shown).await.unwrap();
+            }
+            stop_store(&world, 0);
+            world.machines[0].set_store(&world.store);
+            restart(&mut world, 0).await;
+            lost_nodes::recover(&world, &[2, 3]).await;
+            settle().await;
+            assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13));
+        });
+    }
+}
+
+#[test]
+fn a_retention_that_the_metadata_has_lost_still_keeps_the_history() {
+    block_on(async {
+        let before = [TIERED, ("retention.bytes", "50000")];
+        let (world, twin) = with_old_metadata(&before, &[("retention.bytes", "-1")]).await;
+        lost_nodes::recover(&world, &[2, 3]).await;
+        sleep(60 * SETTLED).await;
+        assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -2).await, Some(0));
+    });
+}
+
+#[test]
+fn a_second_recovery_from_another_disk_skips_the_group_ids_in_the_store() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        leader(&world).await;
+        settle().await;
+        world.machines[1..].iter_mut().for_each(Machine::kill_process);
+        let old_disk = world.machines[0].copy_disks();
+        settle().await;
+        let group_after_recovery = async |world: &World| {
+            lost_nodes::recover(world, &[2, 3]).await;
+            admin::create(&world.nodes, &Ledger::new(world.witness.clone()), "later", 1, 1).await;
+            admin::configure(&world.nodes, Some("later"), &[TIERED]).await;
+            write_history(world, &Partition { topic: "later".to_owned(), number: 0 }).await;
+            world.image().unwrap().topic_named("later").unwrap().partitions[0].group
+        };
+        let first = group_after_recovery(&world).await;
+        world.machines[0].restore_disks(old_disk);
+        restart(&mut world, 0).await;
+        assert!(group_after_recovery(&world).await.0 > first.0 + 1000);
     });
 }
 
