@@ -163,10 +163,19 @@ fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     ];
     let mut cluster = start_cluster("forgotten-topic", 3, &settings);
     await_newest_level(&cluster);
+    write_history(&cluster, &cluster.kafka_address(1), "grown", &store);
     cluster.stop(1).or_panic();
+    let others = [2, 3].map(|node| cluster.kafka_address(node)).join(",");
+    on_survivor(&cluster, &format!("topics alter grown --add-partitions 1 --bootstrap {others}")).or_panic();
     for topic in ["forgotten", "reused"] {
-        write_history(&cluster, &[2, 3].map(|node| cluster.kafka_address(node)).join(","), topic, &store);
+        write_history(&cluster, &others, topic, &store);
     }
+    let described = wait::until("the description of the new partition", DEADLINE, || {
+        let listed = on_survivor(&cluster, &format!("tier list {store} --topic grown --json"))?;
+        let rows: Value = serde_json::from_str(&listed).or_panic();
+        if rows[1]["state"] == "described" { Ok(()) } else { Err(listed) }
+    });
+    described.or_panic();
     cluster.kill_all(&[2, 3]).or_panic();
     cluster.start_node(1).or_panic();
 
@@ -180,7 +189,9 @@ fn the_history_of_a_topic_that_the_metadata_has_lost_can_be_attached() {
     let attach =
         |flags| on_survivor(&cluster, &format!("tier attach {store} {}", advice.replace("NAME", flags)));
     attach("forgotten").or_panic();
-    assert!(attach("reused").is_err_and(|refusal| refusal.contains("--as")));
+    for topic in ["reused", "grown"] {
+        assert!(attach(topic).is_err_and(|refusal| refusal.contains("--as")), "{topic}");
+    }
     attach("reused --as saved").or_panic();
     for (topic, value) in [("forgotten", "forgotten"), ("new", "new"), ("saved", "reused")] {
         assert_eq!(on_survivor(&cluster, &format!("consume {topic}")), Ok(format!("{value}\n")));

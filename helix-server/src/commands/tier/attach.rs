@@ -73,8 +73,10 @@ impl AttachArgs {
             &mut Site::new(Side::Helix, connection.settings()?),
         );
         let (owner, listing) = (identify(site, &store).await?, site.listing().await?);
-        let found = self.find(site, &store, owner.cluster).await?;
-        let (own, mut line) = (catalog::read(&store, owner.cluster, |_| true).await?, StatusLine::late());
+        let forgotten = forgotten_groups(site).await?;
+        let found = self.find(&store, owner.cluster, &forgotten).await?;
+        let is_in_use = |it: Folder| !forgotten.contains(it.group);
+        let (own, mut line) = (catalog::read(&store, owner.cluster, is_in_use).await?, StatusLine::late());
         let (mut done, mut faults) = (Vec::new(), Vec::new());
         for it in &found {
             let name = &it.topic.name;
@@ -106,8 +108,12 @@ impl AttachArgs {
 
     /// The topics to attach, all of one cluster. A cluster takes its own history back only for partitions that
     /// its metadata has lost.
-    async fn find(&self, site: &mut Site, store: &Store, own: ClusterId) -> Result<Vec<Found>, String> {
-        let forgotten = forgotten_groups(site).await?;
+    async fn find(
+        &self,
+        store: &Store,
+        own: ClusterId,
+        forgotten: &ForgottenGroups,
+    ) -> Result<Vec<Found>, String> {
         let is_wanted = |cluster| cluster != own || self.chosen.cluster == Some(cluster);
         let is_offered = |it: Folder| it.cluster != own || forgotten.contains(it.group);
         let mut found = self.chosen.read(store, is_wanted, is_offered).await?;
