@@ -51,6 +51,15 @@ pub(crate) struct Difference {
     pub(crate) in_force: Option<String>,
 }
 
+/// What becomes of the values in force that only leaving nodes have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Bequest {
+    /// These stay in force if they are altered for all nodes.
+    pub(crate) kept: Values,
+    /// These end, unless the remaining nodes are started with them.
+    pub(crate) ending: Values,
+}
+
 impl NodeSettings {
     /// A value of the node's own ends the inherited one.
     pub(crate) fn declare(&mut self, declared: Declared) {
@@ -152,6 +161,18 @@ impl Comparison<'_> {
                 put(config, name, &value);
             }
         }
+    }
+
+    /// The values that bind these nodes, where others bind the nodes of `later`.
+    pub(super) fn changed_in(&self, later: &Comparison<'_>) -> Values {
+        let in_force = |nodes: &Comparison<'_>, name, rule| {
+            nodes.chosen(name, rule).map_or_else(|| get(&nodes.defaults, name), |(value, _)| value)
+        };
+        let changed = |(name, rule): (&'static str, Rule)| {
+            let value = in_force(self, name, rule);
+            (value != in_force(later, name, rule)).then(|| (name.to_owned(), value))
+        };
+        shared::all().filter(|(_, rule)| rule.binds()).filter_map(changed).collect_map()
     }
 
     /// What a new node gets besides these values of its own.

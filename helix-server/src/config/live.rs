@@ -1,7 +1,7 @@
 //! The broker's configuration in force (KIP-226): the values with which the node was started, overridden by
 //! those altered since for all brokers, and by those for this one. Where nodes disagree, `shared.rs` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 
@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 
 use super::address::HostPort;
-use super::agreement::{self, AllSettings, Comparison, Declared, Difference, Inherited};
+use super::agreement::{self, AllSettings, Bequest, Comparison, Declared, Difference, Inherited};
 use super::connection_limits;
 use super::inert::{self, Inert};
 use super::kind::{ConfigKind, Valid, parse};
@@ -17,6 +17,7 @@ use super::listeners::ListenerConfig;
 use super::properties::CLUSTER_REPLICAS;
 use super::topic::{DefaultValue, OnBrokers, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
 use super::{BrokerConfig, PROPERTIES, Property, ServerConfig, access, suggest};
+use crate::ids::NodeId;
 use crate::log_limit::LogOnce;
 
 /// Configurations that were altered, by name.
@@ -329,6 +330,23 @@ impl LiveConfig {
         self.compare(nodes, everywhere).differences()
     }
 
+    pub(crate) fn bequest(
+        &self,
+        nodes: &AllSettings,
+        leaving: &BTreeSet<NodeId>,
+        everywhere: &Overrides,
+    ) -> Bequest {
+        let (now, mut staying) = (self.compare(nodes, everywhere), nodes.clone());
+        staying.retain(|node, _| !leaving.contains(node));
+        let mut kept = now.changed_in(&self.compare(&staying, everywhere));
+        kept.retain(|name, _| find(name).is_some_and(Shown::is_dynamic));
+        let mut altered = everywhere.clone();
+        altered.extend(kept.clone());
+        let ending = now.changed_in(&self.compare(&staying, &altered));
+        kept.retain(|name, _| !ending.contains_key(name));
+        Bequest { kept, ending }
+    }
+
     /// This node's configuration with the values that bind all nodes.
     pub(super) fn agreed(&self, mut config: BrokerConfig, altered: Altered<'_>) -> BrokerConfig {
         let mut nodes = AllSettings::clone(&self.nodes.load());
@@ -505,7 +523,6 @@ mod tests {
     use super::*;
     use crate::config::topic::TopicConfig;
     use crate::config::{Given, WriteDurability, resolve};
-    use crate::ids::NodeId;
 
     fn started(values: &[(&str, &str)]) -> LiveConfig {
         let given = |(name, value): &(&str, &str)| Given::by_set(name, value);
@@ -628,6 +645,16 @@ mod tests {
         assert_eq!((agreed.retention_ms, agreed.retention_bytes, agreed.compacts), (-1, -1, false));
         assert_eq!((agreed.min_insync_replicas, agreed.write_durability), (2, Some(WriteDurability::Fsync)));
         assert_eq!(topic(&deleting, &overrides(&[("log.retention.ms", "7")])).retention_ms, 7);
+    }
+
+    #[test]
+    fn values_of_leaving_nodes_are_kept_if_they_can_be_altered() {
+        let own =
+            [("log.retention.ms", "-1"), ("offsets.retention.minutes", "99999"), ("num.partitions", "7")];
+        let nodes = AllSettings::from([(NodeId(1), member(&own)), (NodeId(2), member(&[]))]);
+        let bequest = |node| started(&[]).bequest(&nodes, &[NodeId(node)].into(), &Overrides::new());
+        assert_eq!(bequest(1), Bequest { kept: overrides(&own[..1]), ending: overrides(&own[1..2]) });
+        assert_eq!(bequest(2), Bequest::default());
     }
 
     #[test]

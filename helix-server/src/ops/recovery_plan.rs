@@ -7,6 +7,7 @@ use std::ops::Range;
 use helix_raft::{GroupId, planted};
 use serde::{Deserialize, Serialize};
 
+use crate::config::agreement::Bequest;
 use crate::ids::NodeId;
 
 /// The path of [`ClusterRequest`].
@@ -71,6 +72,8 @@ pub(crate) struct Plan {
     pub(crate) has_transactions: bool,
     /// The running nodes that must stay in place of the lost ones, although they are being drained.
     pub(crate) cancelled_drains: BTreeSet<NodeId>,
+    /// The settings that are in force only because of the lost nodes.
+    pub(crate) settings: Bequest,
     /// The partitions that have a replica on a lost node.
     pub(crate) reassigned: usize,
     /// Those of them for which too few nodes remain.

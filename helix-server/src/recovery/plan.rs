@@ -277,8 +277,11 @@ impl<'a> Cluster<'a> {
         let affected =
             Vec::from_iter(all.filter(|it| self.image.holders(it).any(|it| lost.contains(&it.node))));
         let with_fewer_replicas = affected.iter().filter(|it| it.replicas.len() > remaining).count();
+        let settings =
+            broker.live_config().bequest(&self.image.all_settings(), &lost, self.image.broker_configs(None));
         Plan {
             lost,
+            settings,
             heard,
             is_early,
             cancelled_drains,

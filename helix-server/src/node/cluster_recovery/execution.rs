@@ -58,7 +58,7 @@ impl Execution {
                 // The plan may have come from older metadata, so the operator may yet refuse.
                 if plan.partitions.iter().all(|it| self.was_shown(it)) {
                     progress.remarks.extend(match plan.cancelled_drains.first() {
-                        None => lost_nodes::replace(broker, &plan.lost).await.err(),
+                        None => lost_nodes::replace(broker, &plan).await.err(),
                         Some(node) => Some(lost_nodes::cancel_drain(broker, *node).await),
                     });
                 }

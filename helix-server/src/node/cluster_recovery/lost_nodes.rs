@@ -3,13 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use helix_raft::planted;
+
 use crate::broker::Broker;
 use crate::broker::planning::SUBMIT_TIMEOUT;
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
+use crate::ops::recovery_plan::Plan;
 
 /// Cancels a drain that needed the lost nodes as its targets, and returns a remark about it. It could never
 /// end, and would keep the lost nodes in the cluster.
@@ -23,10 +26,11 @@ pub(super) async fn cancel_drain(broker: &Broker, node: NodeId) -> String {
 
 /// Can be repeated. A node can't be drained while a partition has more replicas than nodes would remain, so
 /// the last ones follow once the reassignments have ended.
-pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<(), String> {
+pub(super) async fn replace(broker: &Broker, Plan { lost, settings, .. }: &Plan) -> Result<(), String> {
     if lost.is_empty() {
         return Ok(());
     }
+    keep_settings(broker, &settings.kept).await?;
     let image = broker.image();
     let is_usable = |node: &NodeId| !lost.contains(node) && broker.is_running(*node);
     let usable = Vec::from_iter(image.staying_nodes().filter(is_usable));
@@ -39,6 +43,17 @@ pub(super) async fn replace(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<
         drain(broker, node).await.map_err(|reason| format!("can't drain node {node}: {reason}"))?;
     }
     Ok(())
+}
+
+/// Otherwise a remaining node's shorter retention would delete records as soon as the lost nodes have left.
+async fn keep_settings(broker: &Broker, kept: &BTreeMap<String, String>) -> Result<(), String> {
+    if kept.is_empty() || planted("settings-leave-with-nodes") {
+        return Ok(());
+    }
+    let values = kept.iter().map(|(name, value)| (name.clone(), ConfigOperation::Set(value.clone())));
+    let change = ConfigChange { subject: ConfigSubject::Brokers, replace: false, values: values.collect() };
+    let outcome = broker.controller().submit(MetadataCommand::AlterConfigs(change), SUBMIT_TIMEOUT).await;
+    outcome.map(drop).map_err(|error| format!("can't keep the settings of the lost nodes: {error}"))
 }
 
 /// Does nothing while reassignments may still make the node dispensable.

@@ -8,7 +8,8 @@ use super::moves::{move_to, settle, stop};
 use super::pairs::{configure, lose_newest_segments, pair, writes};
 use super::{SETTLED, block_on, calm_plan, leader, partition, readable, start, tiering, write_values};
 use crate::clients::ledger::{Ledger, Partition};
-use crate::clients::{admin, damaged, mover, producer};
+use crate::clients::{admin, damaged, mover, producer, reader};
+use crate::fleet::Fleet;
 use crate::machine::Ended;
 use crate::plan::{Extras, Plan, TOPIC};
 use crate::witness::Path;
@@ -180,6 +181,30 @@ fn a_lost_node_that_thaws_hands_no_leadership_to_another() {
         world.machines[first].prepare_to_leave();
         assert!(matches!(world.machines[first].reap().await, Some(Ended::Removed)));
         assert_eq!(world.witness.seen().count(Path::Election), elections);
+    });
+}
+
+#[test]
+fn the_shorter_retention_of_a_survivor_deletes_nothing() {
+    block_on(async {
+        let fleet = Fleet { has_careless_spares: true, ..Fleet::default() };
+        let mut world = start(Plan { spares: 1, fleet, ..calm_plan(3, 0) }).await;
+        world.join();
+        move_to(&world, [4]).await;
+        for _ in 0..3 {
+            assert_eq!(tiering::write(&world, &partition()).await, 0);
+        }
+        kill(&mut world, &[1, 2, 3]);
+        settle().await;
+        let socket = world.machines[3].admin_socket().expect("it runs");
+        let shown = socket.ask(json!({ "plan": { "lost": [1, 2, 3] } })).await.unwrap();
+        assert_eq!(shown["settings"]["kept"]["log.retention.bytes"], "-1");
+        for _ in 0..30 {
+            socket.ask(json!({ "execute": { "plan": shown["id"] } })).await.unwrap();
+            sleep(SETTLED).await;
+        }
+        assert_eq!(world.image().unwrap().brokers().count(), 1);
+        assert_eq!(reader::list_offset(&world.nodes.connect(3).unwrap(), &partition(), -2).await, Some(0));
     });
 }
 

@@ -1,6 +1,6 @@
 //! The words of `cluster recover`. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
@@ -94,11 +94,22 @@ fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
         of_older_metadata(plan),
         of_former_disks(plan),
         of_transactions(plan),
+        of_settings(&plan.settings.kept, "The recovery keeps them, as `configs set --broker all` does."),
+        of_settings(
+            &plan.settings.ending,
+            "They end, unless you first restart the remaining nodes with them.",
+        ),
         of_forgotten_topics(plan),
         without_history(plan),
     ]
     .into_iter()
     .flatten()
+}
+
+fn of_settings(values: &BTreeMap<String, String>, fate: &str) -> Option<String> {
+    let list = Vec::from_iter(values.iter().map(|(name, value)| format!("{name}={value}"))).join(", ");
+    (!values.is_empty())
+        .then(|| format!("These values are in force only because of the lost nodes: {list}. {fate}"))
 }
 
 fn of_transactions(plan: &Plan) -> Option<String> {
