@@ -48,8 +48,8 @@ pub(super) async fn run(tier: &Tier) {
     }
 }
 
-async fn check(tier: &Tier, view: &PartitionView) -> Result<Option<String>, StoreError> {
-    check_description(tier, view).await?;
+/// The partition's segments that the store lacks, in order.
+pub(super) async fn missing_segments(tier: &Tier, view: &PartitionView) -> Result<Vec<Segment>, StoreError> {
     let (segments, remote, mut missing) =
         (Vec::from_iter(view.segments().after(0)), &tier.remote, Vec::<Segment>::new());
     let folders = Vec::from_iter(
@@ -60,10 +60,16 @@ async fn check(tier: &Tier, view: &PartitionView) -> Result<Option<String>, Stor
         missing.extend(part.iter().filter(|it| stored.binary_search(&remote.name(view.group, it)).is_err()));
     }
     missing.retain(|it| it.end > view.log_start());
+    Ok(missing)
+}
+
+async fn check(tier: &Tier, view: &PartitionView) -> Result<Option<String>, StoreError> {
+    check_description(tier, view).await?;
+    let missing = missing_segments(tier, view).await?;
     let Some((first, last)) = missing.first().zip(missing.last()) else { return Ok(None) };
     // The trimmer then uploads those again whose records the disk still has.
     view.tier_status().note_lost(first.start);
-    let lost = StoreError::Lost { name: remote.name(view.group, last), how: "missing" };
+    let lost = StoreError::Lost { name: tier.remote.name(view.group, last), how: "missing" };
     Ok(Some(format!(
         "the store lacks {} object(s) from offset {} on; {}",
         missing.len(),

@@ -7,10 +7,10 @@ use futures_util::{StreamExt, stream};
 use helix_raft::planted;
 use tokio::time::sleep;
 
-use super::Tier;
 use super::description::{self, Description, Topic, Version};
 use super::remote::HOLE;
 use super::replica::Shared;
+use super::{Tier, lost_deletion};
 use crate::config::tiering::is_enabled;
 use crate::config::topic::{OF_MIRRORS, TopicConfig};
 use crate::controller::image::TopicImage;
@@ -118,7 +118,7 @@ impl Due {
             (self.state, outcome.err().map(|why| format!("can't describe the history: {why}")));
     }
 
-    async fn try_write(&mut self, Shared { tier, shards, .. }: &Shared) -> Result<(), String> {
+    async fn try_write(&mut self, shared @ Shared { tier, shards, .. }: &Shared) -> Result<(), String> {
         let (group, (epoch, _)) = (self.view.group, self.state.writer);
         let folder = tier.remote.own_folder(group);
         if self.state.generation == 0 {
@@ -130,7 +130,9 @@ impl Due {
             if !shards.confirm_leadership(group, epoch).await {
                 return Ok(());
             }
-            self.state.generation = found.iter().max().map_or(0, |it| it.generation).saturating_add(1);
+            let newest = found.iter().max();
+            lost_deletion::repeat(shared, &self.view, newest.map_or(0, |it| it.log_start)).await?;
+            self.state.generation = newest.map_or(0, |it| it.generation).saturating_add(1);
         }
         let segments = Vec::from_iter(self.view.segments().after(0));
         let history = History { log_start: self.view.log_start(), segments };

@@ -8,6 +8,7 @@ mod cache;
 mod describe;
 pub(crate) mod description;
 pub(crate) mod fuzzed;
+mod lost_deletion;
 pub(crate) mod members;
 pub(crate) mod object;
 mod probe;

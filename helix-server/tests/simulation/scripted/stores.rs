@@ -257,6 +257,29 @@ fn a_retention_that_the_metadata_has_lost_still_keeps_the_history() {
 }
 
 #[test]
+fn a_lost_deletion_is_repeated_if_its_objects_are_gone() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        write_history(&world, &partition()).await;
+        world.machines[0].kill_process();
+        let stored = world.store.segments().await.len();
+        world.witness.allow_deletions();
+        while !admin::delete_below(&world.nodes, &partition(), 6).await {}
+        while world.store.segments().await.len() >= stored {
+            settle().await;
+        }
+        world.machines[1..].iter_mut().for_each(Machine::kill_process);
+        world.machines[0].start();
+        settle().await;
+        lost_nodes::recover(&world, &[2, 3]).await;
+        settle().await;
+        let start = reader::list_offset(&world.nodes.connect(0).unwrap(), &partition(), -2).await.unwrap();
+        assert!((1..=6).contains(&start), "{start}");
+        assert_eq!(read(&world, 0, start).await, Ok(Some(start)));
+    });
+}
+
+#[test]
 fn a_second_recovery_from_another_disk_skips_the_group_ids_in_the_store() {
     block_on(async {
         let mut world = start(plan(3)).await;
