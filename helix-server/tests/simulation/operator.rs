@@ -135,6 +135,9 @@ impl Command {
             } else if progress["offline"] != 0 && progress["blocked"] == progress["offline"] {
                 return Err("it needs a step of the operator".to_owned());
             }
+            if progress["remarks"].to_string().contains("Run this command on that node too") {
+                return Err("it must run on another node".to_owned());
+            }
             self.heed_remarks(&plan, &progress).await;
             sleep(ROUND_PAUSE).await;
         }

@@ -70,6 +70,12 @@ fn segment_of(name: &Name) -> Option<(GroupId, u64)> {
     Some((GroupId(group.parse().ok()?), file.split_once('-')?.0.parse().ok()?))
 }
 
+/// The group of a description, and its log start.
+fn described_start(name: &Name) -> Option<(GroupId, u64)> {
+    let (group, file) = name.as_ref().split_once("/descriptions/")?.1.split_once('/')?;
+    Some((GroupId(group.parse().ok()?), file.rsplit_once('-')?.1.parse().ok()?))
+}
+
 impl Store {
     pub(crate) fn new(seed: u64, witness: Arc<Witness>) -> Self {
         let mood = Mood {
@@ -147,7 +153,7 @@ impl Store {
 impl ObjectStore for Store {
     async fn put_opts(&self, name: &Name, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         let delay = self.mood.lock().delay.take_if(|_| is_segment(name));
-        if let Some((group, end)) = segment_of(name) {
+        if let Some((group, end)) = segment_of(name).or_else(|| described_start(name)) {
             self.witness.note_upload(group, end);
         }
         let (objects, name) = (Arc::clone(self.seen()), name.clone());

@@ -494,8 +494,13 @@ async fn settle(
             if Instant::now() + RECOVERY_TIMEOUT * 3 / 4 >= deadline {
                 faults.drop_corrupt_records(world);
             }
+            let was_recovering = faults.has_replaced_machines().is_err();
             faults.follow_plan(world).await;
             force_at += FORCE_INTERVAL;
+            // The machines that replace the lost ones join only now, and have yet to get their share.
+            if was_recovering && faults.has_replaced_machines().is_ok() {
+                deadline = deadline.max(Instant::now() + RECOVERY_TIMEOUT);
+            }
         }
         faults.reap(world).await;
         for machine in &mut world.machines {

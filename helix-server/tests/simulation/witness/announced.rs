@@ -13,7 +13,7 @@ pub(super) struct Announced {
     losses: BTreeMap<GroupId, Vec<Range<u64>>>,
     /// These groups have had no leader since the operator agreed to a loss.
     awaiting_leader: BTreeSet<GroupId>,
-    /// The offset after each group's last upload.
+    /// Below this offset, each group's records were uploaded, or deleted before that.
     uploaded: BTreeMap<GroupId, u64>,
     /// The operator has used a command that announces nothing.
     is_bypassed: bool,

@@ -872,6 +872,11 @@ impl Inner {
         if self.is_left_behind(group, winner) {
             return;
         }
+        // The metadata has lost the deletion of this topic, whose entries nobody can miss.
+        if self.announced.has_lost_machines && self.deleted.contains(&group) {
+            self.committed.take_back(group, &Shadow::default());
+            return;
+        }
         // A joint configuration with a half of two voters has no majority while one is recovering.
         // Nothing may be lost then.
         let is_exchanging =
