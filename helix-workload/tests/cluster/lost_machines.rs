@@ -19,7 +19,6 @@ use serde_json::Value;
 use crate::support::{OrPanic, await_newest_level, start_cluster, variable};
 
 const TOPIC: &str = "orders";
-const LOST: [u32; 3] = [3, 4, 5];
 /// Long enough for ten thousand partitions on a small machine.
 const STEP_DEADLINE: Duration = Duration::from_secs(300);
 
@@ -55,18 +54,35 @@ fn append_everywhere(bootstrap: &str, topic: &str, value: &str, expected: &mut C
     }
 }
 
-fn recover(cluster: &Cluster, arguments: &[&str]) -> Output {
-    let lost = LOST.map(|node| node.to_string()).join(",");
+/// Replicas are placed at random, so the test loses those of the first partition.
+fn first_replicas(cluster: &Cluster) -> Vec<u32> {
+    let client: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().or_panic();
+    let replicas = wait::until("the replicas of the first partition", DEADLINE, || {
+        let metadata = client.client().fetch_metadata(Some(TOPIC), DEADLINE).map_err(|it| it.to_string())?;
+        let first = metadata.topics()[0].partitions().first().ok_or("the node doesn't know the topic yet")?;
+        Ok(Vec::from_iter(first.replicas().iter().map(|node| node.cast_unsigned())))
+    });
+    replicas.or_panic()
+}
+
+fn survivors(lost: &[u32]) -> Vec<u32> {
+    (1..=5).filter(|node| !lost.contains(node)).collect()
+}
+
+fn recover(cluster: &Cluster, lost: &[u32], arguments: &[&str]) -> Output {
+    let http = cluster.http_address(survivors(lost)[0]);
+    let lost = Vec::from_iter(lost.iter().map(u32::to_string)).join(",");
     let mut command = Command::new(cluster.binary());
-    command.args(["cluster", "recover", "--json", "--http", &cluster.http_address(1), "--lost", &lost]);
+    command.args(["cluster", "recover", "--json", "--http", &http, "--lost", &lost]);
     command.args(arguments).output().or_panic()
 }
 
 /// The first plan in which no node hears a lost one, and no lost one is still thought to lead.
-fn await_plan(cluster: &Cluster) -> Value {
+fn await_plan(cluster: &Cluster, lost: &[u32]) -> Value {
     let plan = wait::until("a plan that can be carried out", DEADLINE, || {
         let asked = Instant::now();
-        let plan: Value = serde_json::from_slice(&recover(cluster, &[]).stdout).or_panic();
+        let plan: Value = serde_json::from_slice(&recover(cluster, lost, &[]).stdout).or_panic();
         if plan["is_early"] == true || plan["heard"].as_object().is_none_or(|it| !it.is_empty()) {
             return Err(format!("the lost nodes were heard lately: {}", plan["heard"]));
         }
@@ -97,9 +113,10 @@ fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
     let mut expected = Contents::from_iter((0..partitions as i32).map(|partition| (partition, Vec::new())));
     append_everywhere(&cluster.bootstrap(), TOPIC, "before", &mut expected);
 
-    cluster.kill_all(&LOST).or_panic();
+    let lost = first_replicas(&cluster);
+    cluster.kill_all(&lost).or_panic();
     let lost_at = Instant::now();
-    let losses = announced_losses(&await_plan(&cluster));
+    let losses = announced_losses(&await_plan(&cluster, &lost));
     let emptied = losses.values().filter(|from| **from == 0).count();
     line(&format!(
         "{:.2?} after the fault: {} of {partitions} partitions may lose records, {emptied} of them all",
@@ -108,7 +125,7 @@ fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
     ));
     assert!(0 < emptied && emptied < losses.len(), "some partitions have no copy left, and others one");
 
-    let executed = recover(&cluster, &["--execute", "--yes"]);
+    let executed = recover(&cluster, &lost, &["--execute", "--yes"]);
     assert!(
         executed.status.success(),
         "{}\n{}",
@@ -120,7 +137,7 @@ fn one_command_recovers_from_three_lost_machines_with_the_announced_loss() {
         expected.get_mut(&partition).expect("the plan names existing partitions").truncate(from);
     }
     append_everywhere(
-        &[1, 2].map(|node| cluster.kafka_address(node)).join(","),
+        &Vec::from_iter(survivors(&lost).into_iter().map(|node| cluster.kafka_address(node))).join(","),
         TOPIC,
         "after",
         &mut expected,
