@@ -172,7 +172,8 @@ impl Partition {
         self.view.set_leadership(Leadership { epoch: self.numbering.epoch_of(term), serving: true });
     }
 
-    /// The leader of this term was forced, or has won an unclean election. It may have lacked committed entries.
+    /// The leader of this term was forced, or has won an unclean election. It may have lacked committed
+    /// entries.
     pub(crate) fn note_cut(&self, term: Term) {
         let mut transactions = self.view.transactions();
         transactions.cut_epoch = transactions.cut_epoch.max(Some(self.numbering.epoch_of(term)));

@@ -1,5 +1,5 @@
-//! Repeats a deletion of records that a forced recovery has lost. If its objects are gone by then, consumers and
-//! reassignments would wait for them.
+//! Repeats a deletion of records that a forced recovery has lost. If its objects are gone by then,
+//! consumers and reassignments would wait for them.
 
 use helix_raft::planted;
 use tokio::sync::oneshot;

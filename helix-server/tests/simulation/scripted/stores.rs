@@ -190,7 +190,8 @@ async fn write_history(world: &World, to: &Partition) {
     settle().await;
 }
 
-/// Only node 1 runs. It has missed these settings of the returned partition, and the records from offset 1 to 12.
+/// Only node 1 runs. It has missed these settings of the returned partition, and the records from
+/// offset 1 to 12.
 async fn with_old_metadata(before: &[Setting], missed: &[Setting]) -> (World, Partition) {
     let mut world = start(plan(3)).await;
     let twin = untiered(&world).await;

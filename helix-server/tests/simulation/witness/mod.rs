@@ -872,7 +872,7 @@ impl Inner {
         if self.is_left_behind(group, winner) {
             return;
         }
-        // The metadata has lost the deletion of this topic, whose entries nobody can miss.
+        // A client has deleted this topic, so its entries are no loss.
         if self.announced.has_lost_machines && self.deleted.contains(&group) {
             self.committed.take_back(group, &Shadow::default());
             return;
