@@ -281,10 +281,10 @@ pub(crate) struct Compare {
     #[arg(long, value_name = "DIR")]
     pub(crate) kafka_libs: Option<PathBuf>,
     /// Seconds of load on Apache Kafka before its first measurement: it is slow until the JVM has compiled
-    /// its code
+    /// its code. The row `ladder` warms it up in parts of a twelfth of this, until its CPU s/GB stops falling
     #[arg(long, default_value_t = 240)]
     pub(crate) kafka_warmup_secs: u64,
-    /// Seconds of measured load
+    /// Seconds of measured load; each step of the row `ladder` measures for a quarter of this
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) secs: u64,
     /// Seconds of measured load in the row `stress`

@@ -103,6 +103,9 @@ impl KafkaCluster {
         {
             let text = properties(id, [*broker, *controller, *encrypted], &voters.join(","), options);
             format_node(options, id, &text)?;
+        }
+        // A node gives up after a minute without a quorum, so on a slow core it must not wait for formatting.
+        for id in 1..=*nodes {
             cluster.nodes.push(start_node(options, id)?);
         }
         cluster.await_ready()?;
@@ -251,6 +254,8 @@ fn start_node(options: &KafkaOptions, id: usize) -> Result<Child, ApacheKafkaErr
     let stderr = log.try_clone().map_err(io_error("opening", &log_path))?;
     Command::new("java")
         .args([format!("-Xmx{heap}"), format!("-Xms{heap}")])
+        // Kafka's own start script chooses this collector. On one core, the JVM would choose another.
+        .arg("-XX:+UseG1GC")
         .arg("-cp")
         .arg(libs.join("*"))
         .arg("kafka.Kafka")

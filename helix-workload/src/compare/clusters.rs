@@ -24,6 +24,8 @@ use crate::profile::Profile;
 use crate::progress::Progress;
 
 const NODES: u32 = 3;
+const HELIX_FOLDER: &str = "helix";
+const KAFKA_FOLDER: &str = "kafka";
 const FAILED_WRITES: &str = "helix_wal_appends_failed_total";
 /// The number of partitions of a topic, unless a row needs another one.
 pub(super) const PARTITIONS: u32 = 12;
@@ -46,6 +48,11 @@ pub(super) struct Clusters {
     helix: Option<Cluster>,
     helix_fsync: Option<Cluster>,
     kafka: Option<KafkaCluster>,
+    /// The clusters that were started on one core.
+    confined_helix: Option<Cluster>,
+    confined_kafka: Option<KafkaCluster>,
+    /// The CPU s/GB in each part of the latter's warm-up.
+    confined_warmup: Costs,
     /// The payload that Apache Kafka got before its first measurement.
     kafka_warmup_gb: Option<f64>,
     /// In each part of that load.
@@ -60,7 +67,7 @@ pub(super) struct Clusters {
     transactions_warmup: Option<usize>,
     /// The rounds of the row `large-group` that have begun. Its topics stay for the next.
     pub(super) large_group_rounds: BTreeMap<System, u32>,
-    /// Writes of the usual Helix cluster that had failed at the last check.
+    /// Writes of the usual and the confined Helix cluster that had failed at the last check.
     failed_writes: f64,
     topics: u32,
     memory: Option<FullMemory>,
@@ -82,6 +89,9 @@ impl Clusters {
             helix: None,
             helix_fsync: None,
             kafka: None,
+            confined_helix: None,
+            confined_kafka: None,
+            confined_warmup: Costs::default(),
             kafka_warmup_gb: None,
             kafka_cpu_s_per_gb: Costs::default(),
             consumer_warmup: Costs::default(),
@@ -133,8 +143,10 @@ impl Clusters {
     /// Fails if nodes of Helix could not write since the last call. Then the disk was full, and the figures
     /// say nothing.
     pub(super) fn check_disk(&mut self) -> Result<(), CompareError> {
-        let Some(cluster) = &self.helix else { return Ok(()) };
-        let failed = cluster.metrics()?.value(FAILED_WRITES).unwrap_or_default();
+        let mut failed = 0.0;
+        for cluster in self.helix.iter().chain(&self.confined_helix) {
+            failed += cluster.metrics()?.value(FAILED_WRITES).unwrap_or_default();
+        }
         if std::mem::replace(&mut self.failed_writes, failed) < failed {
             let text = "nodes could not write: the disk needs more free space, or the load has to be shorter";
             return Err(CompareError::Invalid(text.to_owned()));
@@ -158,6 +170,17 @@ impl Clusters {
         Some(format!(
             "before its first measurement, Apache Kafka was given {gb:.0} GB of load, until its CPU s/GB stopped falling ({costs}){java}{transactions}"
         ))
+    }
+
+    /// The same for the cluster on one core.
+    pub(super) fn confined_kafka_warmup(&self) -> Option<String> {
+        let costs = &self.confined_warmup;
+        (!costs.0.is_empty()).then(|| {
+            format!(
+                "before its first ladder, Apache Kafka was given the ladder's messages in small batches at \
+                 full speed, until its CPU s/GB in or out stopped falling ({costs})"
+            )
+        })
     }
 
     /// The requests of the Java client run other code of Apache Kafka than those of librdkafka. So the first
@@ -205,6 +228,18 @@ impl Clusters {
         self.settle()
     }
 
+    /// The same for the cluster on one core: the first call runs `load`, which returns its CPU s/GB.
+    pub(super) fn warm_confined_kafka(
+        &mut self,
+        load: impl FnOnce(&mut Self, Duration) -> Result<Costs, CompareError>,
+    ) -> Result<(), CompareError> {
+        if self.options.kafka_warmup.is_zero() || self.confined_warmup.have_settled() {
+            return Ok(());
+        }
+        self.confined_warmup = load(self, self.options.kafka_warmup)?;
+        self.settle()
+    }
+
     pub(super) fn scale(&self) -> Scale {
         self.options.scale
     }
@@ -212,6 +247,14 @@ impl Clusters {
     /// A directory on the disk of the clusters.
     pub(super) fn directory(&self) -> PathBuf {
         self.options.directory.clone()
+    }
+
+    /// The directory of the cluster that [`Clusters::three_nodes`] returns.
+    pub(super) fn directory_of(&self, system: System) -> PathBuf {
+        self.options.directory.join(match system {
+            System::Helix => HELIX_FOLDER,
+            System::Kafka => KAFKA_FOLDER,
+        })
     }
 
     /// The folder with the certificate of all listeners with TLS.
@@ -258,6 +301,36 @@ impl Clusters {
             }
             System::Kafka => self.kafka(),
         }
+    }
+
+    /// A cluster on the calling thread's core. It has to start there, because a node sizes its threads then.
+    pub(super) fn three_confined_nodes(&mut self, system: System) -> Result<ClusterInfo, CompareError> {
+        match system {
+            System::Helix => {
+                let cluster = match self.confined_helix.take() {
+                    Some(running) => running,
+                    None => {
+                        self.separate_helix_with("helix-confined", NODES, &[removals::helix_setting()])?
+                    }
+                };
+                Ok(ClusterInfo::of(self.confined_helix.insert(cluster)))
+            }
+            System::Kafka => {
+                let cluster = match self.confined_kafka.take() {
+                    Some(running) => running,
+                    None => {
+                        self.confined_warmup = Costs::default();
+                        self.start_kafka("kafka-confined", None)?
+                    }
+                };
+                Ok(ClusterInfo::of_kafka(self.confined_kafka.insert(cluster)))
+            }
+        }
+    }
+
+    /// Stops those clusters, which would take memory and CPU time from other rows.
+    pub(super) fn stop_confined(&mut self) {
+        (self.confined_helix, self.confined_kafka) = (None, None);
     }
 
     /// Starts a cluster for one measurement alone.
@@ -324,7 +397,8 @@ impl Clusters {
     /// Starts the usual cluster, whose nodes have a second listener with TLS.
     fn start_with_tls(&mut self) -> Result<Cluster, CompareError> {
         let certificates = self.certificates()?.display().to_string();
-        let options = self.helix_options("helix", NODES, "replication-only", &[removals::helix_setting()]);
+        let options =
+            self.helix_options(HELIX_FOLDER, NODES, "replication-only", &[removals::helix_setting()]);
         let mut cluster = Cluster::prepare(options)?;
         for (id, port) in cluster.ids().into_iter().zip(free_ports(NODES as usize)?) {
             let listeners = format!("PLAINTEXT://{},SSL://127.0.0.1:{port}", cluster.kafka_address(id));
@@ -390,23 +464,26 @@ impl Clusters {
         }
     }
 
+    fn start_kafka(&self, name: &str, certificates: Option<PathBuf>) -> Result<KafkaCluster, CompareError> {
+        self.progress.note("starting Apache Kafka");
+        Ok(KafkaCluster::start(&KafkaOptions {
+            libs: self.kafka_libs()?.to_owned(),
+            certificates,
+            directory: self.options.directory.join(name),
+            nodes: NODES as usize,
+            heap: "1g",
+            settings: vec![
+                ("log.retention.check.interval.ms", "5000".into()),
+                ("transaction.state.log.replication.factor", NODES.to_string()),
+                removals::kafka_setting(),
+            ],
+        })?)
+    }
+
     fn kafka(&mut self) -> Result<ClusterInfo, CompareError> {
         if self.kafka.is_none() {
-            let libs = self.kafka_libs()?.to_owned();
-            self.progress.note("starting Apache Kafka");
             let certificates = self.certificates()?;
-            let cluster = KafkaCluster::start(&KafkaOptions {
-                libs,
-                certificates: Some(certificates),
-                directory: self.options.directory.join("kafka"),
-                nodes: NODES as usize,
-                heap: "1g",
-                settings: vec![
-                    ("log.retention.check.interval.ms", "5000".into()),
-                    ("transaction.state.log.replication.factor", NODES.to_string()),
-                    removals::kafka_setting(),
-                ],
-            })?;
+            let cluster = self.start_kafka(KAFKA_FOLDER, Some(certificates))?;
             let info = ClusterInfo::of_kafka(&cluster);
             self.kafka = Some(cluster);
             self.warm_kafka(&info)?;

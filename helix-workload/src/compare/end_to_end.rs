@@ -1,4 +1,5 @@
-//! A librdkafka producer and consumers at the same time. Each message carries the time at which it was sent.
+//! A librdkafka producer and consumers at the same time. Each message carries the time at which it was
+//! sent or due.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
@@ -15,13 +16,12 @@ use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 use super::disk_writes::DiskWrites;
 use super::error::CompareError;
 use super::system::ClusterInfo;
-use crate::client::{TopicSpec, reader_config};
+use crate::client::{ClusterClient, TopicSpec, reader_config};
 use crate::cluster::DEADLINE;
-use crate::process::{Usage, reset_peak, usage_of_all};
+use crate::process::{Usage, reset_peak, usage, usage_of_all};
+use crate::reader::{self, Range};
 use crate::wait;
 
-/// Messages that the producer holds until they are acknowledged.
-const IN_FLIGHT: u32 = 10_000;
 /// A producer with a rate sends what is due this often.
 const PACE: Duration = Duration::from_millis(1);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -31,12 +31,25 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) struct Traffic {
     /// `None`: as fast as possible.
     pub(super) messages_per_s: Option<u32>,
+    /// Latency counts from when a message was due, so it includes the wait for a backed-up producer.
+    pub(super) counts_from_due: bool,
+    /// Messages that the producer holds until they are acknowledged.
+    pub(super) in_flight: u32,
     pub(super) message_bytes: usize,
     pub(super) linger_ms: u32,
     /// Keys spread the messages over all partitions. Without them, the client fills one batch after the other.
     pub(super) has_keys: bool,
     /// Each one reads every message.
     pub(super) consumers: u32,
+}
+
+impl Traffic {
+    /// The time that the message with this index carries, or `None` if it is not due yet.
+    fn stamp_us(&self, index: u64, start_us: u64, now_us: u64) -> Option<u64> {
+        let due_us =
+            self.messages_per_s.map_or(now_us, |rate| start_us + index * 1_000_000 / u64::from(rate));
+        (due_us <= now_us).then_some(if self.counts_from_due { due_us } else { now_us })
+    }
 }
 
 /// What happened during the measurement.
@@ -48,8 +61,20 @@ pub(super) struct Measured {
     /// From the producer to a consumer.
     pub(super) latency_us: Histogram<u64>,
     pub(super) broker_cpu: Duration,
+    pub(super) client_cpu: Duration,
     pub(super) peak_bytes: u64,
     pub(super) disk_per_byte: Option<f64>,
+}
+
+impl Measured {
+    pub(super) fn latency_ms(&self, quantile: f64) -> f64 {
+        self.latency_us.value_at_quantile(quantile) as f64 / 1000.0
+    }
+
+    /// The brokers' CPU time per GB that goes in or out.
+    pub(super) fn cpu_s_per_gb(&self) -> f64 {
+        self.broker_cpu.as_secs_f64() / ((self.written_bytes + self.read_bytes) / 1e9)
+    }
 }
 
 #[derive(Default)]
@@ -87,36 +112,33 @@ fn invalid(error: impl std::fmt::Display) -> CompareError {
     CompareError::Invalid(format!("a client failed: {error}"))
 }
 
-/// Measures on an empty topic. Fails unless every consumer gets every message.
+/// Measures from the end of a topic. Fails unless every consumer gets every new message.
 pub(super) fn measure(
     info: &ClusterInfo,
     topic: &TopicSpec,
     traffic: Traffic,
     [warm_up, measured]: [Duration; 2],
 ) -> Result<Measured, CompareError> {
+    let earlier = reader::whole_topic(&ClusterClient::new(&info.bootstrap)?, &topic.name)?;
     let producer = ClientConfig::new()
         .set("bootstrap.servers", &info.bootstrap)
         .set("enable.idempotence", "true")
         .set("linger.ms", traffic.linger_ms.to_string())
-        .set("queue.buffering.max.messages", IN_FLIGHT.to_string())
+        .set("queue.buffering.max.messages", traffic.in_flight.to_string())
         .create_with_context(Deliveries::default())
         .map_err(invalid)?;
     let [is_measured, stops_writing, stops_reading] = [false; 3].map(AtomicBool::new);
     let (begun, read) = (Instant::now(), AtomicU64::new(0));
     let run = Run { info, topic, traffic, producer, begun, is_measured, stops_writing, stops_reading, read };
     thread::scope(|scope| {
-        let consumers: Vec<_> = (0..traffic.consumers).map(|_| scope.spawn(|| run.consume())).collect();
-        let producer = scope.spawn(|| run.produce());
-        thread::sleep(warm_up);
-        let outcome = run.watch(measured);
-        run.stops_writing.store(true, Relaxed);
-        let complete = joined(producer).and_then(|()| run.await_consumers());
+        let consumers: Vec<_> =
+            (0..traffic.consumers).map(|_| scope.spawn(|| run.consume(&earlier))).collect();
+        let outcome = run.connect().and_then(|()| run.load(warm_up, measured));
         run.stops_reading.store(true, Relaxed);
+        let latencies: Vec<_> = consumers.into_iter().map(joined).collect::<Result<_, _>>()?;
         let mut outcome = outcome?;
-        for consumer in consumers {
-            outcome.latency_us.add(joined(consumer)?).map_err(invalid)?;
-        }
-        complete.map(|()| outcome)
+        latencies.iter().try_for_each(|latency_us| outcome.latency_us.add(latency_us)).map_err(invalid)?;
+        Ok(outcome)
     })
 }
 
@@ -129,11 +151,34 @@ fn histogram() -> Result<Histogram<u64>, CompareError> {
 }
 
 impl Run<'_> {
+    /// Passes a message through each partition. Otherwise the load would begin with a backlog, because the
+    /// clients need up to a second to start.
+    fn connect(&self) -> Result<(), CompareError> {
+        let value = vec![0; self.traffic.message_bytes];
+        for partition in 0..self.topic.partitions as i32 {
+            let record = BaseRecord::<[u8], [u8]>::to(&self.topic.name).partition(partition);
+            self.producer.send(record.payload(&value[..])).map_err(|(error, _)| invalid(error))?;
+        }
+        self.flush()?;
+        self.await_consumers()
+    }
+
+    fn load(&self, warm_up: Duration, measured: Duration) -> Result<Measured, CompareError> {
+        thread::scope(|scope| {
+            let producer = scope.spawn(|| self.produce());
+            thread::sleep(warm_up);
+            let outcome = self.watch(measured);
+            self.stops_writing.store(true, Relaxed);
+            let complete = joined(producer).and_then(|()| self.await_consumers());
+            outcome.and_then(|outcome| complete.map(|()| outcome))
+        })
+    }
+
     fn watch(&self, time: Duration) -> Result<Measured, CompareError> {
         let counts = || [&self.producer.context().acknowledged, &self.read].map(|count| count.load(Relaxed));
         self.info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
         let (cpu, [written, read], started) = (usage_of_all(&self.info.pids)?.cpu, counts(), Instant::now());
-        let disk = DiskWrites::begin(&self.info.pids);
+        let (disk, client_cpu) = (DiskWrites::begin(&self.info.pids), usage(std::process::id())?.cpu);
         self.is_measured.store(true, Relaxed);
         thread::sleep(time);
         self.is_measured.store(false, Relaxed);
@@ -145,6 +190,7 @@ impl Run<'_> {
             read_bytes: bytes(after[1] - read),
             latency_us: histogram()?,
             broker_cpu: cpu_after - cpu,
+            client_cpu: usage(std::process::id())?.cpu - client_cpu,
             peak_bytes,
             disk_per_byte: disk.per_byte(bytes(after[0] - written)),
         })
@@ -158,14 +204,13 @@ impl Run<'_> {
         let mut random = rand::rngs::SmallRng::seed_from_u64(1);
         let mut value = vec![0; self.traffic.message_bytes];
         random.fill(&mut value[..]);
-        let mut sent = 0;
+        let (mut sent, start_us) = (0, self.now_us());
         while !self.stops_writing.load(Relaxed) {
-            let due = self.traffic.messages_per_s.map(|rate| self.now_us() * u64::from(rate) / 1_000_000);
-            if due.is_some_and(|due| sent >= due) {
+            let Some(stamp_us) = self.traffic.stamp_us(sent, start_us, self.now_us()) else {
                 self.take_deliveries();
                 continue;
-            }
-            value[..8].copy_from_slice(&self.now_us().to_le_bytes());
+            };
+            value[..8].copy_from_slice(&stamp_us.to_le_bytes());
             let key: [u8; 4] = random.random();
             let record = BaseRecord::<[u8], [u8]>::to(&self.topic.name).payload(&value[..]);
             match self.producer.send(if self.traffic.has_keys { record.key(&key[..]) } else { record }) {
@@ -176,6 +221,10 @@ impl Run<'_> {
                 Err((error, _)) => return Err(invalid(error)),
             }
         }
+        self.flush()
+    }
+
+    fn flush(&self) -> Result<(), CompareError> {
         self.producer.flush(DEADLINE).map_err(invalid)?;
         self.producer.context().first_error.lock().take().map_or(Ok(()), |error| Err(invalid(error)))
     }
@@ -190,12 +239,13 @@ impl Run<'_> {
         }
     }
 
-    fn consume(&self) -> Result<Histogram<u64>, CompareError> {
+    fn consume(&self, earlier: &[Range]) -> Result<Histogram<u64>, CompareError> {
         let mut config = reader_config(&self.info.bootstrap);
         let consumer: BaseConsumer = config.set("fetch.queue.backoff.ms", "5").create().map_err(invalid)?;
         let mut all = TopicPartitionList::new();
-        for partition in 0..self.topic.partitions as i32 {
-            all.add_partition_offset(&self.topic.name, partition, Offset::Offset(0)).map_err(invalid)?;
+        for range in earlier {
+            let end = Offset::Offset(range.end as i64);
+            all.add_partition_offset(&self.topic.name, range.partition, end).map_err(invalid)?;
         }
         consumer.assign(&all).map_err(invalid)?;
         let mut latency_us = histogram()?;
@@ -222,5 +272,20 @@ impl Run<'_> {
                 read => Err(format!("they have {read} of {expected}")),
             }
         })?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rows_consumers::QUIET;
+    use super::*;
+
+    #[test]
+    fn a_late_message_can_carry_the_time_at_which_it_was_due() {
+        let sent = Traffic { messages_per_s: Some(1000), counts_from_due: false, ..QUIET };
+        let due = Traffic { counts_from_due: true, ..sent };
+        assert_eq!([sent, due].map(|traffic| traffic.stamp_us(3, 500, 9000)), [Some(9000), Some(3500)]);
+        assert_eq!([sent, due].map(|traffic| traffic.stamp_us(3, 500, 3499)), [None, None]);
+        assert_eq!(Traffic { messages_per_s: None, ..due }.stamp_us(3, 500, 600), Some(600));
     }
 }

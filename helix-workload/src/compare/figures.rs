@@ -14,6 +14,10 @@ pub(super) const MB_PER_S: &str = "MB/s";
 pub(super) const WRITTEN_MB_PER_S: &str = "MB/s written";
 /// CPU time of all brokers per second.
 pub(super) const CORES: &str = "cores that the brokers use";
+/// The most that reached the consumer in any step of the ladder, even in one that fell behind.
+pub(super) const MOST_MB_PER_S: &str = "MB/s at most";
+/// CPU time of the clients per second, in the last step of the ladder.
+pub(super) const CLIENT_CORE_AT_END: &str = "share of the clients' core at the last step";
 /// Time to read a backlog.
 pub(super) const SECONDS: &str = "seconds";
 /// The payload of that backlog.

@@ -7,22 +7,29 @@
 //! * `transaction_load` runs transactions and their consumer, and `ledger` checks what that reads;
 //! * `full_memory` fills the machine's memory first, so that no system is measured on memory that was never
 //!   used before, and `removals` waits until the topics of the last measurement are gone;
-//! * `disk_writes` counts what brokers write to disk for a load;
+//! * `disk_writes` counts what brokers write to disk for a load, and `page_cache` makes their files cold or
+//!   warm;
+//! * `ladder` has the steps of that row, and `affinity` confines its brokers and clients to a core each;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
 //!   round;
-//! * `page` and `plot` write the page.
+//! * `page` and `plot` write the page, with `ladder_table` and `ladder_plot` for that row.
 //!
 //! A row with an invalid result (a failed message, or contents that differ) has an error instead of figures,
 //! and the run fails. A missed target does not fail the run: the machine may be busy.
 
+mod affinity;
 mod clusters;
 mod disk_writes;
 mod end_to_end;
 mod error;
 mod figures;
 mod full_memory;
+mod ladder;
+mod ladder_plot;
+mod ladder_table;
 mod ledger;
 mod page;
+mod page_cache;
 mod plot;
 mod probe;
 mod producer_load;
@@ -37,6 +44,7 @@ mod rows_coordinator_kill;
 mod rows_groups;
 mod rows_java;
 mod rows_kafka_tools;
+mod rows_ladder;
 mod rows_large_group;
 mod rows_latency;
 mod rows_load;
@@ -136,8 +144,10 @@ pub fn run(options: &CompareOptions, progress: Progress) -> Results {
             }
             rounds.push(round);
         }
+        clusters.stop_confined();
         results.add(row, rounds, faults);
     }
     results.about.extend(clusters.kafka_warmup());
+    results.about.extend(clusters.confined_kafka_warmup());
     results
 }

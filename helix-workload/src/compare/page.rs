@@ -11,6 +11,7 @@ use super::results::{Results, RowResults, Spread};
 use super::row::Basis;
 use super::rows::ROWS;
 use super::system::System;
+use super::{ladder, ladder_table};
 
 const METHOD: &str = "`scripts/bench` writes this page from one run, in which it measures Helix and Apache \
     Kafka in turn. A figure is the median of all rounds, followed by the smallest and the largest. Ratios \
@@ -20,6 +21,9 @@ const LOADS: &str = "Unless said otherwise: RF 3, acks=all, messages of 1 KiB, 1
     generator and the three nodes of each system share one machine. `flood` is a load generator that sends \
     prebuilt requests without a client library. A *floor* is a program that only copies the bytes over TCP \
     into three files, which is the least that a broker has to do.";
+const LADDER_LOAD: &str = "The load has RF 3, acks=all, messages of 1 KiB and 12 partitions. The three \
+    nodes of a system share one core, and the clients have another core of the same machine. The kernel's \
+    own threads, such as those for writeback, may use any core.";
 
 /// The page could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +74,11 @@ pub fn write(results: &Results, path: &Path) -> Result<(), PageError> {
 
 /// Renders the page as Markdown. Its plots are in `directory`, next to the page.
 fn render(results: &Results, directory: &str) -> String {
-    let mut page = format!("# Benchmarks\n\n{METHOD}\n\n{LOADS}\n\n");
+    let (title, loads) = match &results.rows[..] {
+        [only] if only.row.name == ladder::NAME => ("Latency and throughput on one core", LADDER_LOAD),
+        _ => ("Benchmarks", LOADS),
+    };
+    let mut page = format!("# {title}\n\n{METHOD}\n\n{loads}\n\n");
     for line in &results.about {
         let _ = writeln!(page, "* {line}");
     }
@@ -119,7 +127,18 @@ fn row_section(page: &mut String, row: &RowResults, directory: &str) {
     for fault in &row.faults {
         let _ = write!(page, "**Wrong**: {fault}\n\n");
     }
-    let systems: Vec<System> = [System::Helix, System::Kafka]
+    let plotted = if name == ladder::NAME {
+        page.push_str(&ladder_table::render(row));
+        "latency against the offered rate"
+    } else {
+        figures_table(page, row);
+        row.row.plotted
+    };
+    let _ = writeln!(page, "\n![{name}: {plotted}]({directory}/{name}.svg)");
+}
+
+fn figures_table(page: &mut String, row: &RowResults) {
+    let systems: Vec<System> = System::ALL
         .into_iter()
         .filter(|system| row.rounds.iter().any(|round| round.contains_key(system)))
         .collect();
@@ -143,7 +162,6 @@ fn row_section(page: &mut String, row: &RowResults, directory: &str) {
             .collect();
         let _ = writeln!(page, "| {figure} |{cells}");
     }
-    let _ = writeln!(page, "\n![{name}: {}]({directory}/{name}.svg)", row.row.plotted);
 }
 
 #[cfg(test)]
@@ -193,6 +211,21 @@ mod tests {
         assert!(!directory.path().join("page/six-producers.svg").exists());
         for file in [path, directory.path().join("page/results.json")] {
             assert!(!fs::read_to_string(file).unwrap().contains("six-producers"));
+        }
+    }
+
+    #[test]
+    fn the_ladder_alone_has_a_page_of_its_own() {
+        let directory = tempfile::tempdir().unwrap();
+        let ladder = Results { about: Vec::new(), rows: vec![ladder::examples::results(&[[110.0, 50.0]])] };
+        write(&results(Vec::new()), &directory.path().join("benchmarks.md")).unwrap();
+        write(&ladder, &directory.path().join("ladder.md")).unwrap();
+        let page = fs::read_to_string(directory.path().join("ladder.md")).unwrap();
+        assert!(page.contains("| MB/s at most | 110 | 50.0 | 2.20 | Helix |"), "{page}");
+        assert!(page.contains("| offered MB/s |") && page.contains("(ladder/ladder.svg)"), "{page}");
+        assert!(page.contains("share one core") && !page.contains("flood"), "{page}");
+        for plot in ["ladder/ladder.svg", "benchmarks/six-producers.svg"] {
+            assert!(directory.path().join(plot).exists(), "{plot}");
         }
     }
 

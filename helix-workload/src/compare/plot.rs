@@ -8,6 +8,7 @@ use plotters::prelude::{
 use super::figures::format_value;
 use super::results::RowResults;
 use super::system::System;
+use super::{ladder, ladder_plot};
 
 const SIZE: (u32, u32) = (640, 260);
 const LEFT: u32 = 70;
@@ -23,7 +24,8 @@ fn colour(system: System) -> RGBColor {
 /// Draws the plot of a row as SVG.
 pub(super) fn draw(results: &RowResults) -> Result<String, String> {
     let mut svg = String::new();
-    draw_into(&mut svg, results).map_err(|error| error.to_string())?;
+    let draw = if results.row.name == ladder::NAME { ladder_plot::draw_into } else { draw_into };
+    draw(&mut svg, results).map_err(|error| error.to_string())?;
     Ok(svg)
 }
 
@@ -55,7 +57,7 @@ fn draw_into(svg: &mut String, results: &RowResults) -> Result<(), Box<dyn std::
         .x_labels(results.rounds.len())
         .x_label_formatter(&|round| format!("round {:.0}", round + 1.0))
         .draw()?;
-    for system in [System::Helix, System::Kafka] {
+    for system in System::ALL {
         let own: Vec<_> = bars.iter().filter(|(_, owner, _)| *owner == system).collect();
         if own.is_empty() {
             continue;

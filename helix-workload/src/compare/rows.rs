@@ -5,17 +5,18 @@ use super::figures::{
     DISK_BOUND_MB, DISK_PER_BYTE, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S,
     GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB,
     IDLE_PERCENT, IDS_PER_S, JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50,
-    LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS,
-    PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100,
-    V2_1, V2_10, V2_100, WRITABLE_S,
+    LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOST_MB_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS,
+    P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10,
+    V1_100, V2_1, V2_10, V2_100, WRITABLE_S,
 };
+use super::ladder::{self, AT_20, AT_40};
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
     rows_backlog, rows_compaction, rows_consumers, rows_coordinator_kill, rows_groups, rows_java,
-    rows_kafka_tools, rows_large_group, rows_latency, rows_load, rows_partitions, rows_read, rows_retention,
-    rows_start, rows_transactional_ids, rows_transactions,
+    rows_kafka_tools, rows_ladder, rows_large_group, rows_latency, rows_load, rows_partitions, rows_read,
+    rows_retention, rows_start, rows_transactional_ids, rows_transactions,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -73,14 +74,47 @@ pub static ROWS: &[Row] = &[
         measure: rows_consumers::quiet,
     },
     Row {
+        name: ladder::NAME,
+        title: "rising rates, with three brokers on one core",
+        method: "the brokers are started on one core, and a librdkafka producer and consumer share another. \
+                 Messages have keys; the producer is idempotent, with linger 5 ms and up to 100,000 messages \
+                 in flight. Latency counts from when a message was due until the consumer has it. A system \
+                 keeps up if 95 % of the offer reaches the consumer. From 40 MB/s on, the ladder ends when \
+                 it has fallen behind in two steps in a row. The most MB/s may come from such a step",
+        kafka: KafkaPart::Broker,
+        summary: &[
+            MOST_MB_PER_S,
+            AT_20.p50_ms,
+            AT_20.p99_ms,
+            AT_20.broker_cores,
+            AT_40.p50_ms,
+            AT_40.p99_ms,
+            AT_40.broker_cores,
+        ],
+        plotted: MOST_MB_PER_S,
+        targets: &[target(MOST_MB_PER_S, Kafka, AtLeast(1.5))],
+        measure: rows_ladder::ladder,
+    },
+    Row {
         name: "behind",
         title: "a consumer that has paused catches up",
         method: "a librdkafka consumer stops, `flood` writes 60 MB/s, and the consumer reads that",
         kafka: KafkaPart::Broker,
         summary: &[SECONDS],
         plotted: SECONDS,
-        targets: &[],
+        targets: &[target(SECONDS, Kafka, AtMost(1.0))],
         measure: rows_backlog::behind,
+    },
+    Row {
+        name: "behind-warm",
+        title: "a consumer that has paused catches up from the page cache",
+        method: "as `behind`, which reads from disk, but all files of the brokers are read into the page \
+                 cache just before the consumer starts",
+        kafka: KafkaPart::Broker,
+        summary: &[SECONDS],
+        plotted: SECONDS,
+        targets: &[],
+        measure: rows_backlog::behind_warm,
     },
     Row {
         name: "all-of",
@@ -89,7 +123,7 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[SECONDS, DISK_REQUESTS],
         plotted: SECONDS,
-        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_REQUESTS, Kafka, AtMost(1.5))],
+        targets: &[target(SECONDS, Kafka, AtMost(1.0)), target(DISK_REQUESTS, Kafka, AtMost(1.5))],
         measure: rows_backlog::all_of,
     },
     Row {

@@ -10,8 +10,8 @@ use super::disk_writes::{DiskWrites, payload_in};
 use super::end_to_end;
 use super::error::CompareError;
 use super::figures::{CPU_PER_GB, DISK_MB, DISK_PER_BYTE, DISK_REQUESTS, Figures, READ_MB, SECONDS};
+use super::page_cache::{drop_page_cache, load_page_cache};
 use super::rows_consumers::QUIET;
-use super::rows_read::drop_page_cache;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
 use crate::cluster::DEADLINE;
@@ -39,12 +39,29 @@ const HISTORY_PARTITIONS: u32 = 1000;
 const REST: Duration = Duration::from_secs(10);
 
 pub(super) fn behind(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    catch_up(clusters, system, rest_and_drop_cache)
+}
+
+pub(super) fn behind_warm(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    catch_up(clusters, system, |clusters| {
+        rest(clusters);
+        load_page_cache(&clusters.directory_of(system))
+    })
+}
+
+/// The systems keep different parts of a backlog in the page cache, so `prepare_cache` makes them equal.
+fn catch_up(
+    clusters: &mut Clusters,
+    system: System,
+    prepare_cache: impl FnOnce(&Clusters) -> Result<(), CompareError>,
+) -> Result<Figures, CompareError> {
     let (info, topic) = (clusters.three_nodes(system)?, clusters.topic(PARTITIONS, &[]));
     ClusterClient::new(&info.bootstrap)?.ensure_topic(&topic, DEADLINE)?;
     end_to_end::measure(&info, &topic, QUIET, [Duration::ZERO, Duration::from_secs(1)])?;
     let earlier = payload_in(&info.bootstrap, &topic.name, BUSY.bytes)?;
     let disk = DiskWrites::begin(&info.pids);
     write(&info, &topic, BUSY, 2 * clusters.scale().measured, clusters.progress)?;
+    prepare_cache(clusters)?;
     let disk = disk.per_byte(payload_in(&info.bootstrap, &topic.name, BUSY.bytes)? - earlier);
     Ok(read_back(&info, &topic, None, &clusters.directory())?.with_known(DISK_PER_BYTE, disk))
 }
@@ -101,8 +118,12 @@ pub(super) fn needle(clusters: &mut Clusters, system: System) -> Result<Figures,
     Ok(figures.with_known(DISK_PER_BYTE, disk))
 }
 
-fn rest_and_drop_cache(clusters: &Clusters) -> Result<(), CompareError> {
+fn rest(clusters: &Clusters) {
     std::thread::sleep(REST.min(clusters.scale().measured));
+}
+
+fn rest_and_drop_cache(clusters: &Clusters) -> Result<(), CompareError> {
+    rest(clusters);
     drop_page_cache(&clusters.directory(), File::sync_data)
 }
 

@@ -12,7 +12,7 @@ use super::figures::{
     BUDGET_MB, DISK_PER_BYTE, Figures, IDLE_DISK_MB, KEPT_P99_MS, LIVE_MB, MOVED_PER_BYTE, P99_MS, PEAK_MB,
     READ_MB, SECONDS, USED_DISK_MB,
 };
-use super::rows_read::drop_page_cache;
+use super::page_cache::drop_page_cache;
 use super::rows_retention::disk_bytes;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};

@@ -12,11 +12,18 @@ use super::system::System;
 use crate::client::ClusterClient;
 use crate::cluster::DEADLINE;
 
-const FULL: Traffic =
-    Traffic { messages_per_s: None, message_bytes: 1024, linger_ms: 5, has_keys: false, consumers: 1 };
+const FULL: Traffic = Traffic {
+    messages_per_s: None,
+    counts_from_due: false,
+    in_flight: 10_000,
+    message_bytes: 1024,
+    linger_ms: 5,
+    has_keys: false,
+    consumers: 1,
+};
 const LIVE: Traffic = Traffic { messages_per_s: Some(30_000), has_keys: true, consumers: 3, ..FULL };
 pub(super) const QUIET: Traffic =
-    Traffic { messages_per_s: Some(1000), message_bytes: 200, linger_ms: 0, has_keys: true, consumers: 1 };
+    Traffic { messages_per_s: Some(1000), message_bytes: 200, linger_ms: 0, has_keys: true, ..FULL };
 
 pub(super) fn full(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     measure(clusters, system, FULL)
@@ -45,26 +52,21 @@ fn run(
     Ok(run)
 }
 
-fn cpu_s_per_gb(run: &Measured) -> f64 {
-    run.broker_cpu.as_secs_f64() / ((run.written_bytes + run.read_bytes) / 1e9)
-}
-
 fn measure(clusters: &mut Clusters, system: System, traffic: Traffic) -> Result<Figures, CompareError> {
     if system == System::Kafka {
         clusters.warm_kafka_for_consumers(|clusters, time| {
-            Ok(cpu_s_per_gb(&run(clusters, system, FULL, time)?))
+            Ok(run(clusters, system, FULL, time)?.cpu_s_per_gb())
         })?;
     }
     let run = run(clusters, system, traffic, clusters.scale().measured)?;
-    let ms = |quantile| run.latency_us.value_at_quantile(quantile) as f64 / 1000.0;
     let cpu_s = run.broker_cpu.as_secs_f64();
     Ok(Figures::default()
         .with(MB_PER_S, run.read_bytes / 1e6 / run.seconds)
         .with(WRITTEN_MB_PER_S, run.written_bytes / 1e6 / run.seconds)
-        .with(CPU_PER_GB, cpu_s_per_gb(&run))
+        .with(CPU_PER_GB, run.cpu_s_per_gb())
         .with(CORES, cpu_s / run.seconds)
-        .with(P50_MS, ms(0.5))
-        .with(P99_MS, ms(0.99))
+        .with(P50_MS, run.latency_ms(0.5))
+        .with(P99_MS, run.latency_ms(0.99))
         .with_known(DISK_PER_BYTE, run.disk_per_byte)
         .with(PEAK_MB, run.peak_bytes as f64 / 1e6))
 }

@@ -3,11 +3,8 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
-
-use rustix::fs::{Advice, fadvise};
 
 use super::clusters::{Clusters, PARTITIONS};
 use super::disk_writes::{DiskWrites, payload_in};
@@ -16,6 +13,7 @@ use super::figures::{
     ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CPU_PER_GB, DISK_PER_BYTE, Figures, HOT_CPU_PER_GB,
     HOT_MB_PER_S, MB_PER_S,
 };
+use super::page_cache::drop_page_cache;
 use super::rows_load::{SMALL_MESSAGES, flood_with, with_latency};
 use super::scale::Scale;
 use super::system::{ClusterInfo, System};
@@ -205,33 +203,4 @@ fn read_all(
         return Err(CompareError::Invalid(format!("{at_least_bytes} bytes were stored, {bytes} read")));
     }
     Ok((gb * 1e3 / seconds, cpu.as_secs_f64() / gb))
-}
-
-/// Removes every file below `directory` from the page cache. `before` is called on each file first, because
-/// only pages that are on disk can be removed.
-pub(super) fn drop_page_cache(
-    directory: &Path,
-    before: impl Fn(&File) -> io::Result<()> + Copy,
-) -> Result<(), CompareError> {
-    let reading = |source| CompareError::Io {
-        operation: format!("reading the directory {}", directory.display()),
-        source,
-    };
-    for entry in std::fs::read_dir(directory).map_err(reading)? {
-        let path = entry.map_err(reading)?.path();
-        if path.is_dir() {
-            drop_page_cache(&path, before)?;
-        } else if path.is_file() {
-            let operation = format!("removing {} from the page cache", path.display());
-            // A running node deletes and renames files at any time, so a missing file is not an error.
-            match File::open(&path) {
-                Ok(file) => before(&file)
-                    .and_then(|()| fadvise(&file, 0, None, Advice::DontNeed).map_err(Into::into))
-                    .map_err(CompareError::io(operation))?,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(CompareError::io(operation)(error)),
-            }
-        }
-    }
-    Ok(())
 }

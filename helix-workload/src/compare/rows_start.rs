@@ -7,7 +7,7 @@ use super::clusters::Clusters;
 use super::error::CompareError;
 use super::figures::{FIRST_ACK_S, Figures};
 use super::system::System;
-use super::{probe, rows_read};
+use super::{page_cache, probe};
 use crate::client::TopicSpec;
 use crate::cluster::DEADLINE;
 use crate::flood;
@@ -20,7 +20,7 @@ pub(super) fn cold_start(clusters: &mut Clusters, _: System) -> Result<Figures, 
     let topic = TopicSpec { replication_factor: Some(1), ..clusters.topic(PARTITIONS, &[]) };
     flood::fill(&cluster.bootstrap(), &topic, clusters.scale().stored_bytes, clusters.progress)?;
     cluster.stop(node)?;
-    rows_read::drop_page_cache(cluster.data_directory(node), File::sync_data)?;
+    page_cache::drop_page_cache(cluster.data_directory(node), File::sync_data)?;
     let started = Instant::now();
     cluster.start_node(node)?;
     probe::write_to_all(&[cluster.kafka_address(node)], &topic.name, PARTITIONS, DEADLINE)?;

@@ -35,6 +35,11 @@ impl Scale {
         self.measured.min(Duration::from_secs(3))
     }
 
+    /// Durations of a step of the row `ladder`: before the measurement begins, and measured.
+    pub(super) fn ladder_step(&self) -> [Duration; 2] {
+        [self.measured / 10, self.measured / 4]
+    }
+
     /// Bytes for measuring the floor: enough to take about as long as a load. A shorter floor would end before
     /// the kernel begins to write its data to disk, which costs a load much of its time.
     pub(super) fn floor_bytes(&self) -> u64 {

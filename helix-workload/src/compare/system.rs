@@ -17,6 +17,10 @@ pub enum System {
     Kafka,
 }
 
+impl System {
+    pub(super) const ALL: [Self; 2] = [Self::Helix, Self::Kafka];
+}
+
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
