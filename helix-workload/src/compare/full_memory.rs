@@ -12,6 +12,8 @@ use std::path::Path;
 /// This fraction of the memory may stay free. The kernel starts to reclaim memory at about a quarter of that.
 const FREE_PARTS: u64 = 64;
 const CHUNK_BYTES: usize = 16 << 20;
+/// So many chunks in a row may leave the free memory as it was.
+const MAX_FUTILE_CHUNKS: u32 = 32;
 /// The size of a sparse file: reading it fills the page cache but needs no disk space.
 const HOLES_BYTES: u64 = 4 << 40;
 
@@ -34,17 +36,18 @@ impl FullMemory {
         Ok(Self { holes, position: 0, chunk: vec![0; CHUNK_BYTES] })
     }
 
-    /// Reads the sparse file until little memory is free, but at most as much as there is memory.
+    /// Reads the sparse file until little memory is free, or the system lets the page cache grow no further.
     pub(super) fn fill(&mut self) -> io::Result<()> {
-        let mut filled_kib = 0;
+        let (mut least_free, mut futile_chunks) = (u64::MAX, 0);
         loop {
             let info = fs::read_to_string("/proc/meminfo")?;
             let (free, total) = (kib(&info, "MemFree:")?, kib(&info, "MemTotal:")?);
-            if free < total / FREE_PARTS || filled_kib > total {
+            futile_chunks = if free < least_free { 0 } else { futile_chunks + 1 };
+            least_free = least_free.min(free);
+            if free < total / FREE_PARTS || futile_chunks > MAX_FUTILE_CHUNKS {
                 return Ok(());
             }
             self.holes.read_exact_at(&mut self.chunk, self.position)?;
-            filled_kib += CHUNK_BYTES as u64 / 1024;
             self.position = (self.position + CHUNK_BYTES as u64) % HOLES_BYTES;
         }
     }
