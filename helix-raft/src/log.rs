@@ -244,16 +244,16 @@ impl<P: Payload> RaftLog<P> {
         self.sync_required = self.sync_required.max(index.min(self.last().index));
     }
 
-    /// The next entries for the driver to write, and how durably.
-    pub(crate) fn next_write(&mut self) -> Option<(Vec<Entry<P>>, Durability)> {
+    /// Adds the next entries for the driver to write, and returns how durably.
+    pub(crate) fn take_write(&mut self, entries: &mut Vec<Entry<P>>) -> Option<Durability> {
         let last = self.last();
         if self.barrier || self.submitted >= last.index {
             return None;
         }
-        let entries = self.slice(self.submitted.next(), last.index, usize::MAX);
+        self.copy_slice(self.submitted.next(), last.index, usize::MAX, entries);
         let durability = if self.needs_sync() { Durability::Synced } else { Durability::PageCache };
         self.submit(last, durability);
-        Some((entries, durability))
+        Some(durability)
     }
 
     /// The position through which the driver must sync entries that it has already written.
@@ -320,15 +320,14 @@ impl<P: Payload> RaftLog<P> {
         self.committed = self.committed.max(index.min(self.last().index));
     }
 
-    /// Committed and stored entries to apply, if they are in memory.
-    pub(crate) fn next_committed(&mut self) -> Vec<Entry<P>> {
+    /// Adds the committed and stored entries to apply, if they are in memory.
+    pub(crate) fn take_committed(&mut self, entries: &mut Vec<Entry<P>>) {
         let through = self.committed.min(self.stored);
         if self.reading_committed || self.applied >= through || self.applied.next() < self.tail_first() {
-            return Vec::new();
+            return;
         }
-        let entries = self.slice(self.applied.next(), through, usize::MAX);
+        self.copy_slice(self.applied.next(), through, usize::MAX, entries);
         self.applied = through;
-        entries
     }
 
     /// Committed entries that the driver must read from the WAL before it can apply later ones.
@@ -349,7 +348,13 @@ impl<P: Payload> RaftLog<P> {
 
     /// The entries `from..=through` that are in memory: at least one, and otherwise no more than `max_bytes`.
     pub(crate) fn slice(&self, from: Index, through: Index, max_bytes: usize) -> Vec<Entry<P>> {
-        let Some(skip) = from.get().checked_sub(self.tail_first().get()) else { return Vec::new() };
+        let mut entries = Vec::new();
+        self.copy_slice(from, through, max_bytes, &mut entries);
+        entries
+    }
+
+    fn copy_slice(&self, from: Index, through: Index, max_bytes: usize, entries: &mut Vec<Entry<P>>) {
+        let Some(skip) = from.get().checked_sub(self.tail_first().get()) else { return };
         let skip = usize::try_from(skip).unwrap_or(usize::MAX);
         let wanted = self.tail.range(skip.min(self.tail.len())..);
         let mut bytes = 0;
@@ -362,9 +367,8 @@ impl<P: Payload> RaftLog<P> {
             })
             .count();
         // Most are single entries, and a growing list would take the memory of four.
-        let mut entries = Vec::with_capacity(count);
+        entries.reserve_exact(count);
         entries.extend(wanted.take(count).cloned());
-        entries
     }
 
     /// Drops the oldest stored and applied entries from memory until `bytes` are free; returns the number of

@@ -301,3 +301,16 @@ fn a_report_completes_earlier_writes_of_the_same_or_lower_durability() {
     log.try_append(position(2, 1), &entries(2, 1, &[4]));
     assert!(log.next_write().is_some(), "a synced entry is also written");
 }
+
+impl<P: Payload> RaftLog<P> {
+    fn next_write(&mut self) -> Option<(Vec<Entry<P>>, Durability)> {
+        let mut entries = Vec::new();
+        self.take_write(&mut entries).map(|durability| (entries, durability))
+    }
+
+    fn next_committed(&mut self) -> Vec<Entry<P>> {
+        let mut entries = Vec::new();
+        self.take_committed(&mut entries);
+        entries
+    }
+}

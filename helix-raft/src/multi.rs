@@ -1,6 +1,8 @@
 //! The consensus groups of one shard. A tick visits only the groups that wait for a timeout, and `take_ready`
 //! only those to which something happened.
 
+use std::collections::VecDeque;
+
 use rustc_hash::FxHashMap;
 
 use crate::config::{
@@ -50,6 +52,9 @@ pub struct MultiRaft<P> {
     cx: Context,
     slots: FxHashMap<GroupId, Box<Slot<P>>>,
     indexes: Indexes,
+    /// The groups whose work is being handed out.
+    pass: VecDeque<GroupId>,
+    is_pass_short: bool,
     ticks_visited: u64,
     /// If set, only this group tells its followers about commits at once.
     prompt_group: Option<GroupId>,
@@ -62,6 +67,8 @@ impl<P: Payload> MultiRaft<P> {
             cx: Context::new(config),
             slots: FxHashMap::default(),
             indexes: Indexes::default(),
+            pass: VecDeque::new(),
+            is_pass_short: true,
             ticks_visited: 0,
             prompt_group: None,
         }
@@ -486,21 +493,45 @@ impl<P: Payload> MultiRaft<P> {
 
     /// The work of all groups to which something happened.
     pub fn take_ready(&mut self) -> Vec<(GroupId, Ready<P>)> {
-        let dirty = std::mem::take(&mut self.indexes.dirty);
+        self.begin_pass();
+        let mut result = Vec::with_capacity(self.pass.len());
+        let mut ready = Ready::default();
+        while let Some(id) = self.continue_pass(&mut ready) {
+            result.push((id, std::mem::take(&mut ready)));
+        }
+        result
+    }
+
+    /// Replaces `ready` with the work of the next group that has some, and returns that group. Unlike
+    /// [`MultiRaft::take_ready`], this reuses the memory of `ready`.
+    pub fn next_ready(&mut self, ready: &mut Ready<P>) -> Option<GroupId> {
+        ready.clear();
+        self.continue_pass(ready).or_else(|| {
+            self.begin_pass();
+            self.continue_pass(ready)
+        })
+    }
+
+    /// Queues the groups to which something happened.
+    fn begin_pass(&mut self) {
+        self.pass.extend(self.indexes.dirty.drain(..));
         // With many groups at work, most commits can travel with the next entries of their group.
-        let are_few = dirty.len() < MANY_GROUPS;
-        let mut result = Vec::with_capacity(dirty.len());
-        for id in dirty {
+        self.is_pass_short = self.pass.len() < MANY_GROUPS;
+    }
+
+    /// Visits the queued groups until one has work for the empty `ready`.
+    fn continue_pass(&mut self, ready: &mut Ready<P>) -> Option<GroupId> {
+        while let Some(id) = self.pass.pop_front() {
             let Some(Slot { group, indexed }) = self.slots.get_mut(&id).map(Box::as_mut) else { continue };
-            let tell_commits = are_few && self.prompt_group.is_none_or(|prompt| prompt == id);
-            let ready = group.take_ready(&self.cx, tell_commits);
+            let tell_commits = self.is_pass_short && self.prompt_group.is_none_or(|prompt| prompt == id);
+            group.take_ready(&self.cx, tell_commits, ready);
             self.indexes.update(id, indexed, group, &self.cx);
             indexed.visited();
             if !ready.is_empty() {
-                result.push((id, ready));
+                return Some(id);
             }
         }
-        result
+        None
     }
 
     /// The groups whose status may have changed since the last call, in order.
@@ -516,7 +547,7 @@ impl<P: Payload> MultiRaft<P> {
 
     /// Whether `take_ready` has groups to visit.
     pub fn has_ready(&self) -> bool {
-        !self.indexes.dirty.is_empty()
+        !self.indexes.dirty.is_empty() || !self.pass.is_empty()
     }
 
     // -------------------------------------------------------------------------------------------------------

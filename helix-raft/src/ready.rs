@@ -53,8 +53,14 @@ pub struct Ready<P> {
     pub diverged: Option<Position>,
 }
 
+impl<P> Default for Ready<P> {
+    fn default() -> Ready<P> {
+        Ready::empty()
+    }
+}
+
 impl<P> Ready<P> {
-    pub(crate) const fn empty() -> Ready<P> {
+    const fn empty() -> Ready<P> {
         Ready {
             hard_state: None,
             append: Vec::new(),
@@ -74,6 +80,15 @@ impl<P> Ready<P> {
             unclean_recovery: false,
             diverged: None,
         }
+    }
+
+    /// Drops all work. The lists that each entry needs keep their memory.
+    pub(crate) fn clear(&mut self) {
+        let Ready { mut append, mut messages, mut committed, .. } = std::mem::take(self);
+        append.clear();
+        messages.clear();
+        committed.clear();
+        (self.append, self.messages, self.committed) = (append, messages, committed);
     }
 
     /// Whether there is nothing to do.

@@ -7,11 +7,14 @@ use crate::ready::{BallotCount, Ready, ReplicaProgress, RoleChange, Status};
 use crate::types::{Payload, Role};
 
 impl<P: Payload> Group<P> {
-    /// Takes all pending work. Nothing is handed out twice. Without `tell_commits`, followers learn of commits
-    /// with the next entries or at the next tick.
-    pub(crate) fn take_ready(&mut self, cx: &Context, tell_commits: bool) -> Ready<P> {
-        let mut ready = Ready::empty();
-        self.take_committed(&mut ready);
+    /// Moves all pending work to an empty `ready`. Nothing is handed out twice. Without `tell_commits`,
+    /// followers learn of commits with the next entries or at the next tick.
+    pub(crate) fn take_ready(&mut self, cx: &Context, tell_commits: bool, ready: &mut Ready<P>) {
+        if self.out.messages.is_empty() {
+            // The group borrows the driver's list. One of its own would take memory while it is idle.
+            self.out.messages = std::mem::take(&mut ready.messages);
+        }
+        self.take_committed(ready);
         self.check_leader_ready();
         self.advance_membership(cx);
         self.replicate(cx, tell_commits);
@@ -21,7 +24,7 @@ impl<P: Payload> Group<P> {
             self.hard_submitted = self.hard;
             ready.hard_state = Some(self.hard);
         }
-        self.take_writes(&mut ready);
+        self.take_writes(ready);
         ready.messages = std::mem::take(&mut self.out.messages);
         ready.reads = std::mem::take(&mut self.out.reads);
         ready.needs_snapshot = std::mem::take(&mut self.out.needs_snapshot);
@@ -35,14 +38,13 @@ impl<P: Payload> Group<P> {
             self.reported_role = now;
             ready.role_changed = Some(now);
         }
-        ready
     }
 
     fn take_committed(&mut self, ready: &mut Ready<P>) {
         if self.following.installing.is_some() {
             return;
         }
-        ready.committed = self.log.next_committed();
+        self.log.take_committed(&mut ready.committed);
         ready.committed_to_read = self.log.next_committed_to_read();
     }
 
@@ -51,8 +53,7 @@ impl<P: Payload> Group<P> {
         if self.following.installing.is_some() {
             return;
         }
-        if let Some((entries, required)) = self.log.next_write() {
-            ready.append = entries;
+        if let Some(required) = self.log.take_write(&mut ready.append) {
             ready.append_required = required;
         }
         ready.sync = self.log.next_sync();
