@@ -375,6 +375,7 @@ fn read_along(
         };
         let wanted = within(&entries, &mut bytes_left, records.is_empty());
         let complete = records.len() + entries.len();
+        records.reserve(wanted.len());
         // A lookup of one entry is no sign of a reader that will need the following segments.
         if max_records > 1 && mode.chunks.is_some() {
             shared.page_cache.read(&place.segment)?;

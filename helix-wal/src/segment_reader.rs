@@ -39,7 +39,11 @@ pub(crate) struct LoadedExtent {
 impl LoadedExtent {
     fn holding<'a>(all: &'a [Self], entry: &EntryMeta) -> Option<&'a Self> {
         let before = &all[..all.partition_point(|it| it.extent.position <= entry.position)];
-        before.last().filter(|it| entry.position + entry.frame_bytes() <= it.extent.end)
+        before.last().filter(|it| it.holds(entry))
+    }
+
+    fn holds(&self, entry: &EntryMeta) -> bool {
+        self.extent.position <= entry.position && entry.position + entry.frame_bytes() <= self.extent.end
     }
 
     fn frame(
@@ -47,11 +51,22 @@ impl LoadedExtent {
         segment: &Segment,
         entry: &EntryMeta,
     ) -> Result<Option<(FrameHeader, Payload)>, ReadError> {
-        let decode =
-            |bytes| split_frame(segment, bytes, self.extent.position, entry.position, entry.payload_len);
-        let is_intact =
-            |(_, payload): &(_, Payload)| self.extent.has_verified(entry.position) || payload.verify();
-        match self.extent.bytes().and_then(decode).filter(is_intact) {
+        let verified = self
+            .extent
+            .verified_frame(entry.position)
+            .filter(|(header, _)| header.payload_len == entry.payload_len)
+            .map(|(header, bytes)| (header, Payload::from_bytes_verified(bytes, header.payload_crc)));
+        // A prefetched extent may also hold frames that it was not read for.
+        let decode = || {
+            decode_frame(
+                segment,
+                self.extent.bytes()?,
+                self.extent.position,
+                entry.position,
+                entry.payload_len,
+            )
+        };
+        match verified.or_else(decode) {
             Some((header, payload)) if self.is_copied => Ok(Some((
                 header,
                 Payload::from_bytes_verified(Bytes::copy_from_slice(&payload.to_bytes()), header.payload_crc),
@@ -173,8 +188,9 @@ pub(crate) fn read_entries(
     let mut rest = entries;
     while let Some(entry) = rest.first() {
         if let Some(extent) = LoadedExtent::holding(extents, entry) {
-            take(entry, extent.frame(segment, entry)?)?;
-            rest = &rest[1..];
+            let (held, later) = rest.split_at(rest.iter().take_while(|it| extent.holds(it)).count());
+            held.iter().try_for_each(|entry| take(entry, extent.frame(segment, entry)?))?;
+            rest = later;
             continue;
         }
         let count = rest.iter().take_while(|it| LoadedExtent::holding(extents, it).is_none()).count();
@@ -301,17 +317,6 @@ fn decode_frame(
     position: u64,
     payload_len: u32,
 ) -> Option<(FrameHeader, Payload)> {
-    split_frame(segment, bytes, from, position, payload_len).filter(|(_, payload)| payload.verify())
-}
-
-/// The same, but only the header is verified.
-fn split_frame(
-    segment: &Segment,
-    bytes: &Bytes,
-    from: u64,
-    position: u64,
-    payload_len: u32,
-) -> Option<(FrameHeader, Payload)> {
     let at = usize::try_from(position - from).ok()?;
     let header = FrameHeader::decode(bytes.get(at..)?, &segment.seed, position)?;
     if header.payload_len != payload_len {
@@ -323,7 +328,7 @@ fn split_frame(
         return None;
     }
     let payload = Payload::from_bytes_verified(bytes.slice(payload_at..payload_end), header.payload_crc);
-    Some((header, payload))
+    payload.verify().then_some((header, payload))
 }
 
 fn stored(header: &FrameHeader, payload: Payload) -> Option<StoredRecord> {

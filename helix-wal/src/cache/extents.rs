@@ -20,39 +20,54 @@ pub(crate) struct Extent {
     pub(crate) end: u64,
     /// The frames that it is read for, by position.
     frames: Vec<(u64, u64)>,
-    /// With whether all of these frames are intact.
-    bytes: OnceLock<(Bytes, bool)>,
+    contents: OnceLock<Contents>,
+}
+
+struct Contents {
+    bytes: Bytes,
+    /// The headers of the frames, up to the first one whose header or payload is damaged.
+    verified: Vec<FrameHeader>,
 }
 
 impl Extent {
     /// For at least one frame, each with its position and its end.
     pub(crate) fn new(frames: &[(u64, u64)]) -> Arc<Self> {
         let (position, end) = (frames[0].0, frames[frames.len() - 1].1);
-        Arc::new(Self { position, end, frames: frames.to_vec(), bytes: OnceLock::new() })
+        Arc::new(Self { position, end, frames: frames.to_vec(), contents: OnceLock::new() })
     }
 
-    /// Whether the checksum of the payload in the frame at this position is known to be right.
-    pub(crate) fn has_verified(&self, position: u64) -> bool {
-        self.bytes.get().is_some_and(|it| it.1)
-            && self.frames.binary_search_by_key(&position, |it| it.0).is_ok()
+    /// The header and the payload of the frame at this position, if both checksums are known to be right. This
+    /// doesn't look at the bytes, which have left the processor's cache since they were verified.
+    pub(crate) fn verified_frame(&self, position: u64) -> Option<(FrameHeader, Bytes)> {
+        let Contents { bytes, verified } = self.contents.get()?;
+        let header = *verified.get(self.frames.binary_search_by_key(&position, |it| it.0).ok()?)?;
+        let payload_at = (position - self.position) as usize + FRAME_HEADER_BYTES;
+        Some((header, bytes.slice(payload_at..payload_at + header.payload_len as usize)))
     }
 
-    fn verify(&self, segment: &Segment, bytes: &[u8]) -> Option<()> {
-        self.frames.iter().try_for_each(|&(position, _)| {
+    fn verify(&self, segment: &Segment, bytes: &[u8]) -> Vec<FrameHeader> {
+        let mut verified = Vec::with_capacity(self.frames.len());
+        verified.extend(self.frames.iter().map_while(|&(position, _)| {
             let frame = bytes.get((position - self.position) as usize..)?;
             let header = FrameHeader::decode(frame, &segment.seed, position)?;
             let payload = frame.get(FRAME_HEADER_BYTES..)?.get(..header.payload_len as usize)?;
-            (crc32fast::hash(payload) == header.payload_crc).then_some(())
-        })
+            (crc32fast::hash(payload) == header.payload_crc).then_some(header)
+        }));
+        verified
     }
 
     pub(crate) fn len_bytes(&self) -> u64 {
         self.end - self.position
     }
 
+    /// What it takes once it is loaded.
+    fn memory_bytes(&self) -> u64 {
+        self.len_bytes() + (self.frames.len() * size_of::<FrameHeader>()) as u64
+    }
+
     /// `None` until it is loaded.
     pub(crate) fn bytes(&self) -> Option<&Bytes> {
-        self.bytes.get().map(|it| &it.0)
+        self.contents.get().map(|it| &it.bytes)
     }
 }
 
@@ -94,11 +109,10 @@ impl Extents {
     pub(crate) fn load(&self, segment: &Segment, extent: &Extent) {
         self.prefetched.lock().is_used = true;
         let read = || self.buffers.read(&*segment.file, extent.len_bytes() as usize, extent.position);
-        extent.bytes.get_or_init(|| {
+        extent.contents.get_or_init(|| {
             // Here, no client waits for the checksums of a prefetched extent.
             let bytes = read().unwrap_or_default();
-            let is_intact = extent.verify(segment, &bytes).is_some();
-            (bytes, is_intact)
+            Contents { verified: extent.verify(segment, &bytes), bytes }
         });
     }
 
@@ -106,10 +120,10 @@ impl Extents {
     /// their reads.
     pub(crate) fn keep(&self, segment: SegmentId, extent: &Arc<Extent>, wanted_bytes: u64) -> bool {
         let (mut all, key) = (self.prefetched.lock(), (segment, extent.position));
-        let fits = all.bytes + extent.len_bytes() <= self.max_prefetched_bytes
+        let fits = all.bytes + extent.memory_bytes() <= self.max_prefetched_bytes
             && !all.by_position.contains_key(&key);
         if fits {
-            all.bytes += extent.len_bytes();
+            all.bytes += extent.memory_bytes();
             all.by_position.insert(
                 key,
                 Waiting { extent: Arc::clone(extent), untaken_bytes: wanted_bytes, is_old: false },
@@ -134,7 +148,7 @@ impl Extents {
         if waiting.untaken_bytes == 0
             && let Some(taken) = all.by_position.remove(&key)
         {
-            all.bytes -= taken.extent.len_bytes();
+            all.bytes -= taken.extent.memory_bytes();
         }
     }
 
@@ -142,7 +156,7 @@ impl Extents {
     pub(crate) fn expire(&self) {
         let mut all = self.prefetched.lock();
         all.by_position.retain(|_, it| !std::mem::replace(&mut it.is_old, true));
-        all.bytes = all.by_position.values().map(|it| it.extent.len_bytes()).sum();
+        all.bytes = all.by_position.values().map(|it| it.extent.memory_bytes()).sum();
         if !std::mem::take(&mut all.is_used) {
             self.buffers.clear();
         }
@@ -151,7 +165,7 @@ impl Extents {
 
 #[test]
 fn an_extent_keeps_its_room_until_it_is_taken_or_old() {
-    let (extents, segment) = (Extents::new(200), SegmentId(1));
+    let (extents, segment) = (Extents::new(400), SegmentId(1));
     let [first, second] = [(0, 60), (60, 120)].map(|it| Extent::new(&[it]));
     assert!(extents.keep(segment, &first, 50));
     let fits_after = |bytes| {
