@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use helix_server::ops::metrics::resident_bytes;
+use rustix::time::{ClockId, clock_gettime};
 
 /// A quarter of the CPU time of small writes went into the allocator of the C library.
 #[global_allocator]
@@ -14,35 +15,54 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval while the process is too large and its size changes.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
-/// A process whose size has not changed in this many checks is idle.
+/// A process whose size has not changed in this many checks is idle, unless it has worked.
 const IDLE_CHECKS: u32 = 40;
+/// The CPU time between two checks that counts as work.
+const WORK_PER_CHECK: Duration = Duration::from_millis(3);
+/// What a process may keep with a budget of 512 MiB.
+const HUGE_PAGES_FROM_BYTES: usize = 400 << 20;
+const LONG_PURGE_DELAY: Duration = Duration::from_secs(60);
 
 /// How often the process has become idle.
 static IDLE_TIMES: AtomicU32 = AtomicU32::new(0);
 
-/// Under load, huge pages would hold 60 MB of unused memory.
+/// Huge pages hold up to 100 MB of unused memory. They are off until [`watch`] knows the budget.
 pub(crate) fn avoid_huge_pages() {
-    // Where this is impossible, the process needs more memory.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    allow_huge_pages(false);
 }
 
-/// From now on, returns unused memory to the system whenever the process has more than `kept_bytes`.
+fn allow_huge_pages(are_allowed: bool) {
+    // Where this is impossible, the process needs more memory or more CPU time.
+    let _ = rustix::thread::disable_transparent_huge_pages(!are_allowed);
+}
+
+/// From now on, returns unused memory to the system whenever the process is idle or has more than `kept_bytes`.
 ///
-/// Otherwise the allocator keeps it for a second. That saves a fifth of the CPU time under load, because the
-/// buffer of a request would consist of pages that the kernel has to provide again.
-pub(crate) fn return_unused_memory_above(kept_bytes: usize) -> io::Result<()> {
+/// Otherwise the allocator keeps it: for a second, or with a large budget for a minute and in huge pages. The
+/// buffer of a request would else consist of pages that the kernel has to provide again.
+pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
+    let has_room = kept_bytes >= HUGE_PAGES_FROM_BYTES;
+    if has_room {
+        keep_unused_memory_for(LONG_PURGE_DELAY);
+    }
     let watch = move || {
-        let (mut bytes, mut unchanged_checks) = (0, 0_u32);
+        let (mut activity, mut has_huge_pages) = (Activity::default(), false);
         loop {
-            let before = std::mem::replace(&mut bytes, resident_bytes().unwrap_or(0) as usize);
-            unchanged_checks = if bytes == before { unchanged_checks.saturating_add(1) } else { 0 };
-            if unchanged_checks == IDLE_CHECKS {
+            let (bytes, was_idle) = (resident_bytes().unwrap_or(0) as usize, activity.is_idle());
+            let has_changed =
+                activity.note(bytes, if has_room { process_cpu_time() } else { Duration::ZERO });
+            if activity.is_idle() && !was_idle {
                 IDLE_TIMES.fetch_add(1, Ordering::Relaxed);
+            }
+            // The kernel would fill returned memory again, to make huge pages of it.
+            let wants_huge_pages = has_room && bytes <= kept_bytes && activity.is_working();
+            if std::mem::replace(&mut has_huge_pages, wants_huge_pages) != wants_huge_pages {
+                allow_huge_pages(wants_huge_pages);
             }
             if bytes > kept_bytes {
                 return_unused_memory();
             }
-            std::thread::sleep(if bytes > kept_bytes && bytes != before {
+            std::thread::sleep(if bytes > kept_bytes && has_changed {
                 BUSY_INTERVAL
             } else {
                 CHECK_INTERVAL
@@ -50,6 +70,39 @@ pub(crate) fn return_unused_memory_above(kept_bytes: usize) -> io::Result<()> {
         }
     };
     std::thread::Builder::new().name("helix-memory".into()).spawn(watch).map(drop)
+}
+
+fn process_cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+}
+
+/// Tells from the checks whether the process works or is idle. Under a steady load, its size doesn't change.
+#[derive(Default)]
+struct Activity {
+    bytes: usize,
+    cpu_time: Duration,
+    /// The checks since the size has changed, and those since the process has worked.
+    unchanged_checks: u32,
+    resting_checks: u32,
+}
+
+impl Activity {
+    /// Returns whether the size has changed.
+    fn note(&mut self, bytes: usize, cpu_time: Duration) -> bool {
+        let has_changed = std::mem::replace(&mut self.bytes, bytes) != bytes;
+        let used = cpu_time.saturating_sub(std::mem::replace(&mut self.cpu_time, cpu_time));
+        self.unchanged_checks = if has_changed { 0 } else { self.unchanged_checks.saturating_add(1) };
+        self.resting_checks = if used >= WORK_PER_CHECK { 0 } else { self.resting_checks.saturating_add(1) };
+        has_changed
+    }
+
+    const fn is_working(&self) -> bool {
+        self.resting_checks < IDLE_CHECKS
+    }
+
+    const fn is_idle(&self) -> bool {
+        !self.is_working() && self.unchanged_checks >= IDLE_CHECKS
+    }
 }
 
 /// For a thread without work. Each thread has freed memory that only it can return.
@@ -65,4 +118,26 @@ pub(crate) fn return_own_memory_if_idle() {
 fn return_unused_memory() {
     // SAFETY: Any thread may call this at any time. It touches only memory that has been freed.
     unsafe { libmimalloc_sys::mi_collect(true) };
+}
+
+#[allow(unsafe_code)] // The allocator is written in C.
+fn keep_unused_memory_for(delay: Duration) {
+    /// `mi_option_purge_delay`, which the bindings lack.
+    const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
+    // SAFETY: The call stores a number. Other threads see the earlier delay or this one.
+    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, delay.as_millis() as std::ffi::c_long) };
+}
+
+#[test]
+fn a_process_is_idle_once_it_neither_works_nor_changes_its_size() {
+    let mut activity = Activity::default();
+    let mut run = |growth_bytes: usize, work: Duration| {
+        for _ in 0..IDLE_CHECKS {
+            activity.note(activity.bytes + growth_bytes, activity.cpu_time + work);
+        }
+        (activity.is_working(), activity.is_idle())
+    };
+    assert_eq!(run(0, WORK_PER_CHECK), (true, false), "a steady load");
+    assert_eq!(run(1, WORK_PER_CHECK / 2), (false, false));
+    assert_eq!(run(0, WORK_PER_CHECK / 2), (false, true));
 }

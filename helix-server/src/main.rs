@@ -118,7 +118,7 @@ fn run(config: ServerConfig) -> ExitCode {
         }
         tokio::task::spawn_blocking(lock_program);
         metrics::watch_pauses()?;
-        allocator::return_unused_memory_above(config.broker.memory().kept_bytes)?;
+        allocator::watch(config.broker.memory().kept_bytes)?;
         let stop = stop_on_signal(ends_on_hangup)?;
         node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
     });
