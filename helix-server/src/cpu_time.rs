@@ -8,6 +8,11 @@ pub(crate) fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
+/// That of all threads.
+pub(crate) fn process_cpu_time() -> Duration {
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+}
+
 /// Valid on the thread that has made it. By default there is none.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CpuDeadline(Option<Duration>);

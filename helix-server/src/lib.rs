@@ -41,6 +41,7 @@ pub mod partition;
 mod pattern;
 pub mod peers;
 mod pieces;
+mod polling;
 mod recovery;
 pub mod schemas;
 mod secrets;

@@ -120,7 +120,8 @@ fn run(config: ServerConfig) -> ExitCode {
         metrics::watch_pauses()?;
         allocator::watch(config.broker.memory().kept_bytes)?;
         let stop = stop_on_signal(ends_on_hangup)?;
-        node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
+        let env = Env::real().with_event_loop(allocator::return_own_memory_if_idle)?;
+        node::run(env, config, stop).await.map_err(std::io::Error::other)
     });
     // Threads that wait for a stalled disk never end.
     runtime.shutdown_timeout(std::time::Duration::from_secs(2));

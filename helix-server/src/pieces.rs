@@ -3,9 +3,10 @@
 //! One call can copy megabytes. Meanwhile its thread runs no other task, and the runtime may not notice that
 //! other sockets are ready. So small requests would wait for milliseconds at each hop.
 
+use std::collections::VecDeque;
 use std::io::IoSlice;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 /// Copying this much takes a fraction of a millisecond.
 const PIECE_BYTES: usize = 512 << 10;
@@ -47,6 +48,17 @@ pub(crate) fn first_bytes(chunks: &[Bytes], max_bytes: usize) -> impl Iterator<I
         *left -= part.len();
         Some(IoSlice::new(part))
     })
+}
+
+/// Drops the first bytes of the chunks, once they are written.
+pub(crate) fn advance(chunks: &mut VecDeque<Bytes>, mut written_bytes: usize) {
+    while let Some(first) = chunks.front_mut() {
+        if written_bytes < first.len() {
+            return first.advance(written_bytes);
+        }
+        written_bytes -= first.len();
+        chunks.pop_front();
+    }
 }
 
 #[cfg(test)]

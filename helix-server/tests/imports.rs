@@ -47,6 +47,7 @@ const LAYERS: &[&[&str]] = &[
         "ordered",
         "pattern",
         "pieces",
+        "polling",
         "secrets",
         "text_file",
         "varint",

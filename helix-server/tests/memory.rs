@@ -7,7 +7,9 @@
 mod message;
 mod support;
 
+use futures_util::future::join_all;
 use helix_server::partition::batch::BatchHeader;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -15,9 +17,9 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, FetchRequest, FetchResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest,
-    ProduceResponse, TopicName,
+    ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, FetchRequest, FetchResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, GroupId, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use tokio::net::TcpStream;
@@ -108,7 +110,7 @@ async fn reading_small_records_of_many_partitions_needs_little_memory() {
         bytes
     };
     let readers: [_; READERS] = std::array::from_fn(|_| reader());
-    let bytes: usize = futures_util::future::join_all(readers).await.into_iter().sum();
+    let bytes: usize = join_all(readers).await.into_iter().sum();
     let used = take_peak() - before;
     // Each byte is both in the response and in the decoded copy of the client.
     assert!(used < 3 * bytes + 32 * MIB, "{} MiB for {} MiB of records", used / MIB, bytes / MIB);
@@ -167,6 +169,75 @@ async fn writes_stay_within_their_budget_of_allocations_and_copies() {
     node.end().await;
 }
 
+/// Three nodes, and a connection to the first one, which leads all partitions of the topic.
+async fn cluster_with_one_leader() -> (Vec<Node>, TcpStream) {
+    let nodes = Node::cluster(&["a", "b", "c"], &[ANY_TIME, "auto.create.topics.enable=false"]);
+    let mut connection = nodes[0].connect().await;
+    let assignment = |index| {
+        let replicas = [1, 2, 3].map(BrokerId).to_vec();
+        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(replicas)
+    };
+    let topic = CreatableTopic::default()
+        .with_name(topic_name())
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..PARTITIONS).map(assignment).collect());
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2000);
+    until("a leader of all partitions", async || {
+        let _: CreateTopicsResponse = call(&mut connection, ApiKey::CreateTopics, 7, &request).await;
+        write_to_all(&mut connection, 88).await.then_some(())
+    })
+    .await;
+    (nodes, connection)
+}
+
+/// An entry is counted on its leader and both followers, with its request and the client.
+#[tokio::test]
+async fn a_replicated_entry_stays_within_its_budget_of_allocations() {
+    let _alone = ALONE.lock().await;
+    let (nodes, mut connection) = cluster_with_one_leader().await;
+    let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, 200, NOT_IDEMPOTENT, -1);
+    let mut counts = Vec::new();
+    for _ in 0..301 {
+        take_totals();
+        assert!(write(&mut connection, 1, &batch).await);
+        counts.push(take_totals().0);
+    }
+    // The median has none of the nodes' periodic work.
+    counts.sort_unstable();
+    let median = counts[counts.len() / 2];
+    println!("{median} allocations for an entry");
+    assert!(median <= 90, "{median} allocations for an entry");
+    join_all(nodes.into_iter().map(Node::end)).await;
+}
+
+/// A shard needs seven rounds for all its entries of a request: three as leader, and two on each follower.
+#[tokio::test]
+async fn the_entries_of_a_request_share_the_rounds_of_few_shards() {
+    const REQUESTS: usize = 20;
+    let _alone = ALONE.lock().await;
+    let (nodes, mut connection) = cluster_with_one_leader().await;
+    let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, 200, NOT_IDEMPOTENT, -1);
+    let rounds = async || {
+        let counts = join_all(nodes.iter().map(|it| it.metric("helix_shard_round_duration_seconds_count")));
+        counts.await.into_iter().sum::<Option<f64>>().unwrap()
+    };
+    let (entries, shards) = (8, std::thread::available_parallelism().unwrap().get().div_ceil(2));
+    let max_per_entry = 9.0 * shards as f64 / f64::from(entries);
+    // Ticks add rounds, and on a busy machine there are more of them for each request.
+    until("few rounds for an entry", async || {
+        let before = rounds().await;
+        for _ in 0..REQUESTS {
+            assert!(write(&mut connection, entries, &batch).await);
+        }
+        let per_entry = (rounds().await - before) / REQUESTS as f64 / f64::from(entries);
+        println!("{per_entry:.2} rounds for an entry");
+        (per_entry <= max_per_entry).then_some(())
+    })
+    .await;
+    join_all(nodes.into_iter().map(Node::end)).await;
+}
+
 fn group_id(number: usize) -> GroupId {
     GroupId(StrBytes::from_string(format!("group-{number}")))
 }
@@ -217,7 +288,7 @@ async fn loading_committed_offsets_needs_little_memory() {
             assert!(commit(&mut connection, group, offset).await);
         }
     });
-    futures_util::future::join_all(groups).await;
+    join_all(groups).await;
     node.end().await;
 
     let before = held();

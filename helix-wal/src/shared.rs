@@ -253,22 +253,34 @@ impl WalShared {
 
     /// Returns the command if the log is closed.
     pub(crate) fn enqueue(&self, command: WriterCommand) -> Result<(), WriterCommand> {
-        {
-            let mut queue = self.queue.lock();
-            if queue.closed {
-                return Err(command);
-            }
-            if let WriterCommand::Append(unit) = &command {
-                self.stats.queue_bytes.add(unit.payload_bytes);
-                self.stats.queue_units.add(1);
-                self.space.queued_bytes.add(unit.payload_bytes);
-            }
-            queue.closed = matches!(command, WriterCommand::Close);
-            queue.commands.push_back(command);
-        }
-        self.queue_changed.notify_one();
-        self.notify_stepper(WalTask::Writer);
+        self.enqueue_quietly(command)?;
+        self.wake_writer();
         Ok(())
+    }
+
+    /// Like [`Self::enqueue`], but the writer's thread sleeps on.
+    pub(crate) fn enqueue_quietly(&self, command: WriterCommand) -> Result<(), WriterCommand> {
+        let mut queue = self.queue.lock();
+        if queue.closed {
+            return Err(command);
+        }
+        if let WriterCommand::Append(unit) = &command {
+            self.stats.queue_bytes.add(unit.payload_bytes);
+            self.stats.queue_units.add(1);
+            self.space.queued_bytes.add(unit.payload_bytes);
+        }
+        queue.closed = matches!(command, WriterCommand::Close);
+        queue.commands.push_back(command);
+        Ok(())
+    }
+
+    /// Wakes the writer if commands are queued.
+    pub(crate) fn wake_writer(&self) {
+        let has_work = !self.queue.lock().commands.is_empty();
+        if has_work {
+            self.queue_changed.notify_one();
+            self.notify_stepper(WalTask::Writer);
+        }
     }
 
     /// Whether the log was closed.
@@ -281,16 +293,25 @@ impl WalShared {
         std::mem::take(&mut self.queue.lock().commands)
     }
 
-    /// Takes all queued commands; waits until there are some. `None` once the log is abandoned.
-    pub(crate) fn wait_commands(&self) -> Option<VecDeque<WriterCommand>> {
+    /// Moves all queued commands to `taken`, if `are_wanted` accepts them. The queue keeps its memory.
+    pub(crate) fn take_commands_if(
+        &self,
+        taken: &mut VecDeque<WriterCommand>,
+        are_wanted: impl FnOnce(&VecDeque<WriterCommand>) -> bool,
+    ) {
+        let commands = &mut self.queue.lock().commands;
+        if are_wanted(commands) {
+            taken.append(commands);
+        }
+    }
+
+    /// Waits until commands are queued. False once the log is closed and has none left.
+    pub(crate) fn wait_for_commands(&self) -> bool {
         let mut queue = self.queue.lock();
-        while queue.commands.is_empty() {
-            if queue.closed {
-                return None;
-            }
+        while queue.commands.is_empty() && !queue.closed {
             self.queue_changed.wait(&mut queue);
         }
-        Some(std::mem::take(&mut queue.commands))
+        !queue.commands.is_empty()
     }
 
     /// The last handle was dropped: lets the threads end without further writes.

@@ -142,15 +142,16 @@ fn queued_bytes_are_counted_and_nothing_follows_a_close() {
     assert_eq!(*told.lock(), [WalTask::Writer, WalTask::Writer]);
     assert!(shared.enqueue(WriterCommand::Close).is_ok());
     assert!(shared.enqueue(unit(1)).is_err());
-    assert_eq!(shared.wait_commands().map(|commands| commands.len()), Some(3));
-    assert!(shared.wait_commands().is_none());
+    assert!(shared.wait_for_commands());
+    assert_eq!(shared.take_commands().len(), 3);
+    assert!(!shared.wait_for_commands());
 }
 
 #[test]
 fn abandoning_the_log_ends_all_waits() {
     let (shared, _) = shared(100);
     shared.abandon();
-    assert!(shared.wait_commands().is_none() && shared.enqueue(unit(1)).is_err());
+    assert!(!shared.wait_for_commands() && shared.enqueue(unit(1)).is_err());
     assert!(shared.wait_for_sync(Duration::from_secs(60)).is_none());
     assert!(shared.wait_job(|_| true).is_none());
 }

@@ -62,6 +62,8 @@ pub struct Wal {
 
 struct WalHandle {
     shared: Arc<WalShared>,
+    /// Locked during a turn, which the writer's thread or a caller runs.
+    writer: Arc<Mutex<Writer>>,
     engine: Engine,
     reclaimer: Mutex<Reclaimer>,
 }
@@ -70,7 +72,7 @@ struct WalHandle {
 enum Engine {
     Threads(Mutex<Option<Threads>>),
     /// The caller, step by step.
-    Stepped(Box<Mutex<Writer>>),
+    Stepped,
 }
 
 struct Threads {
@@ -83,29 +85,29 @@ impl Wal {
     /// Opens the log in `disk`, recovers what is there, and starts its threads.
     pub fn open(disk: Arc<dyn Disk>, options: WalOptions) -> Result<(Self, Recovered), OpenError> {
         let (shared, writer, recovered) = open_shared(disk, options)?;
-        let threads = Threads::start(&shared, writer)
+        let writer = Arc::new(Mutex::new(writer));
+        let threads = Threads::start(&shared, Arc::clone(&writer))
             .map_err(|source| OpenError::Io { operation: "starting the log's threads".to_owned(), source })?;
         let engine = Engine::Threads(Mutex::new(Some(threads)));
-        Ok((Self::of(shared, engine), recovered))
+        Ok((Self::of(shared, writer, engine), recovered))
     }
 
     /// Like [`Wal::open`], but without threads: work happens only in [`Wal::step`], `sync_now`, `reclaim` and
     /// `close`. [`WalOptions::on_work`] tells when there is work.
     pub fn open_stepped(disk: Arc<dyn Disk>, options: WalOptions) -> Result<(Self, Recovered), OpenError> {
         let (shared, writer, recovered) = open_shared(disk, options)?;
-        let engine = Engine::Stepped(Box::new(Mutex::new(writer)));
-        Ok((Self::of(shared, engine), recovered))
+        Ok((Self::of(shared, Arc::new(Mutex::new(writer)), Engine::Stepped), recovered))
     }
 
-    fn of(shared: Arc<WalShared>, engine: Engine) -> Self {
-        Self { handle: Arc::new(WalHandle { shared, engine, reclaimer: Mutex::default() }) }
+    fn of(shared: Arc<WalShared>, writer: Arc<Mutex<Writer>>, engine: Engine) -> Self {
+        Self { handle: Arc::new(WalHandle { shared, writer, engine, reclaimer: Mutex::default() }) }
     }
 
     /// Runs one task of a log opened with [`Wal::open_stepped`] once. Returns whether there was work.
     pub fn step(&self, part: WalTask) -> bool {
-        let Engine::Stepped(writer) = &self.handle.engine else { return false };
+        let Engine::Stepped = self.handle.engine else { return false };
         match part {
-            WalTask::Writer => writer.lock().step(),
+            WalTask::Writer => self.handle.writer.lock().step(),
             WalTask::Syncer => syncer::step(self.shared(), false),
             WalTask::BackgroundSync => syncer::step(self.shared(), true),
             WalTask::Housekeeper => housekeeper::step(self.shared(), None),
@@ -118,8 +120,8 @@ impl Wal {
     /// How long the writer of a log opened with [`Wal::open_stepped`] should wait for the disk before its next
     /// step, by the caller's clock. A writer with a thread waits by itself.
     pub fn throttle_delay(&self, now: Instant) -> Option<Duration> {
-        let Engine::Stepped(writer) = &self.handle.engine else { return None };
-        writer.lock().throttle_delay(now)
+        let Engine::Stepped = self.handle.engine else { return None };
+        self.handle.writer.lock().throttle_delay(now)
     }
 
     /// Runs all tasks of a log opened with [`Wal::open_stepped`] until none has work.
@@ -131,9 +133,22 @@ impl Wal {
     }
 
     /// Queues records of any groups, in order, as one unit. Never blocks, and the queue has no limit: the
-    /// caller must bound what is in flight. `done` runs on a thread of the log once all records are as
-    /// durable as requested. After an error, the first ones may be stored nevertheless.
+    /// caller must bound what is in flight. `done` runs on a thread of the log, or within
+    /// [`Wal::write_queued`], once all records are as durable as requested. After an error, the first ones may
+    /// be stored nevertheless.
     pub fn append(
+        &self,
+        records: Vec<Record>,
+        durability: Durability,
+        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
+    ) {
+        self.queue(records, durability, done);
+        self.wake_writer();
+    }
+
+    /// Like [`Wal::append`], but the writer's thread sleeps on. The records wait for [`Wal::write_queued`] or
+    /// [`Wal::wake_writer`].
+    pub fn queue(
         &self,
         records: Vec<Record>,
         durability: Durability,
@@ -147,6 +162,23 @@ impl Wal {
             payload_bytes,
             queued_at: Instant::now(),
         });
+    }
+
+    /// Writes what is queued on this thread, which saves the wake-up of another one. Returns false, and leaves
+    /// all to [`Wal::wake_writer`], unless that is one short write to the page cache. A failing disk can block
+    /// even such a write.
+    #[must_use]
+    pub fn write_queued(&self) -> bool {
+        let Some(mut writer) = self.handle.writer.try_lock() else { return false };
+        stop_after_panic(self.shared(), "the writer", || writer.step_if_quick()).unwrap_or_else(|| {
+            writer.drop_unfinished();
+            false
+        })
+    }
+
+    /// Has the writer's thread write what is queued, if anything is.
+    pub fn wake_writer(&self) {
+        self.shared().wake_writer();
     }
 
     /// Appends deletions of groups that nobody waits for. If the disk is full, each reclaim tries again.
@@ -176,7 +208,7 @@ impl Wal {
     }
 
     fn enqueue(&self, unit: AppendUnit) {
-        if let Err(WriterCommand::Append(unit)) = self.shared().enqueue(WriterCommand::Append(unit)) {
+        if let Err(WriterCommand::Append(unit)) = self.shared().enqueue_quietly(WriterCommand::Append(unit)) {
             self.shared().stats.appends_failed.add(1);
             (unit.done)(Err(self.shared().stop_reason()));
         }
@@ -437,7 +469,7 @@ impl Wal {
     fn schedule(&self) -> Schedule {
         match self.handle.engine {
             Engine::Threads(_) => Schedule::Concurrent,
-            Engine::Stepped(_) => Schedule::NewestFirst,
+            Engine::Stepped => Schedule::NewestFirst,
         }
     }
 
@@ -598,7 +630,7 @@ impl Wal {
             // The receiver lives until this function returns.
             let _ = done.send(result);
         });
-        if matches!(self.handle.engine, Engine::Stepped(_)) {
+        if matches!(self.handle.engine, Engine::Stepped) {
             self.step_until_idle();
         }
         outcome.recv().unwrap_or(Err(AppendError::Closed))
@@ -628,7 +660,7 @@ impl Wal {
         // If the log has been closed already, nothing is queued.
         let _ = shared.enqueue(WriterCommand::Close);
         match &self.handle.engine {
-            Engine::Stepped(_) => self.step_until_idle(),
+            Engine::Stepped => self.step_until_idle(),
             Engine::Threads(threads) => {
                 let threads = threads.lock().take();
                 if let Some(threads) = threads {
@@ -653,11 +685,11 @@ impl Drop for WalHandle {
 }
 
 impl Threads {
-    fn start(shared: &Arc<WalShared>, writer: Writer) -> std::io::Result<Self> {
+    fn start(shared: &Arc<WalShared>, writer: Arc<Mutex<Writer>>) -> std::io::Result<Self> {
         let housekeeper =
             |name, housekeeper: Housekeeper| spawn(name, shared, move |shared| housekeeper.run(shared));
         Ok(Self {
-            writer: spawn("wal-writer", shared, move |_| writer::run(writer))?,
+            writer: spawn("wal-writer", shared, move |shared| run_writer(shared, &writer))?,
             syncer: spawn("wal-syncer", shared, syncer::run)?,
             housekeepers: [
                 housekeeper("wal-sealer", Housekeeper::Sealer)?,
@@ -677,7 +709,13 @@ impl Threads {
     }
 }
 
-/// Starts a thread whose panic stops the log. Otherwise appends would wait for that thread for ever.
+fn run_writer(shared: &WalShared, writer: &Mutex<Writer>) {
+    if stop_after_panic(shared, "the thread wal-writer", || writer::run(shared, writer)).is_none() {
+        writer.lock().drop_unfinished();
+    }
+}
+
+/// Starts a thread whose panic stops the log.
 fn spawn(
     name: &'static str,
     shared: &Arc<WalShared>,
@@ -685,11 +723,18 @@ fn spawn(
 ) -> std::io::Result<JoinHandle<()>> {
     let shared = Arc::clone(shared);
     thread::Builder::new().name(name.to_owned()).spawn(move || {
-        if catch_unwind(AssertUnwindSafe(|| work(&shared))).is_err() {
-            let cause = std::io::Error::other("it has panicked; report this bug with the log");
-            shared.fail(&FatalError::new(format!("the thread {name}"), cause));
-        }
+        stop_after_panic(&shared, &format!("the thread {name}"), || work(&shared));
     })
+}
+
+/// Stops the log if `work` panics. Otherwise appends would wait for that work for ever.
+fn stop_after_panic<T>(shared: &WalShared, what: &str, work: impl FnOnce() -> T) -> Option<T> {
+    let outcome = catch_unwind(AssertUnwindSafe(work)).ok();
+    if outcome.is_none() {
+        let cause = std::io::Error::other("it has panicked; report this bug with the log");
+        shared.fail(&FatalError::new(what, cause));
+    }
+    outcome
 }
 
 fn join(thread: JoinHandle<()>) {

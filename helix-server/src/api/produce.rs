@@ -429,7 +429,7 @@ impl Shape {
         mut results: Vec<AppendResult>,
         version: i16,
     ) -> ProduceResponse {
-        let mut leaders: Vec<Option<CurrentLeader>> = Vec::new();
+        let mut leaders: Vec<CurrentLeader> = Vec::new();
         let responses = self
             .topics
             .into_iter()
@@ -452,7 +452,7 @@ impl Shape {
                         let log_start_offset = log_start(broker, group, &result);
                         let moved = matches!(result, Err(AppendError::NotLeader));
                         let leader = group.filter(|_| moved).and_then(|g| broker.current_leader(g));
-                        leaders.push(leader);
+                        leaders.extend(leader);
                         let out = partition_response(index, result, leader, version);
                         if version >= 5 { out.with_log_start_offset(log_start_offset) } else { out }
                     })
@@ -466,7 +466,7 @@ impl Shape {
             return out;
         }
         out.with_node_endpoints(
-            leader_endpoints(broker, listener, leaders.into_iter())
+            leader_endpoints(broker, listener, leaders.into_iter().map(Some))
                 .into_iter()
                 .map(|e| {
                     NodeEndpoint::default()

@@ -50,7 +50,7 @@ impl Admission {
         }
         let (budgets, all_bytes) = (broker.budgets(), broker.config().memory_bytes);
         let effort = Effort::Usual {
-            memory_bytes: all_bytes / inspections(broker.parts.shards.count(), all_bytes) * MAX_INSPECTIONS,
+            memory_bytes: all_bytes / inspections(broker.parts.shards.cores(), all_bytes) * MAX_INSPECTIONS,
         };
         let (first, second) = (records.clone(), records.clone());
         let usual = move || validate_with(&first, &rules, sides, effort);

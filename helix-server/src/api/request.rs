@@ -145,7 +145,7 @@ impl Reply {
     }
 
     fn header(self) -> BytesMut {
-        let mut out = BytesMut::with_capacity(64);
+        let mut out = BytesMut::with_capacity(256);
         out.put_i32(self.correlation_id);
         if self.key.response_header_version(self.version) >= 1 {
             out.put_u8(0); // no tagged fields
@@ -162,10 +162,8 @@ impl Reply {
         Outcome::Response(Response { chunks: vec![out.freeze()], permit: None })
     }
 
-    pub(super) fn chunks(self, body: Vec<Bytes>, permit: Option<Permit>) -> Outcome {
-        let mut chunks = Vec::with_capacity(body.len() + 1);
-        chunks.push(self.header().freeze());
-        chunks.extend(body);
+    pub(super) fn chunks(self, mut chunks: Vec<Bytes>, permit: Option<Permit>) -> Outcome {
+        chunks.insert(0, self.header().freeze());
         Outcome::Response(Response { chunks, permit })
     }
 }

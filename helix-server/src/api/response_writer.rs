@@ -7,6 +7,10 @@ use super::leader_endpoints::LeaderEndpoint;
 use crate::partition::slices::Slice;
 use crate::varint;
 
+/// A response for a few partitions fits into so many bytes beside its records, and into so many chunks.
+const BUFFER_BYTES: usize = 512;
+const CHUNKS: usize = 8;
+
 pub(super) struct Writer {
     pub(super) flexible: bool,
     pub(super) buffer: BytesMut,
@@ -15,7 +19,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(flexible: bool) -> Self {
-        Self { flexible, buffer: BytesMut::new(), chunks: Vec::new() }
+        Self { flexible, buffer: BytesMut::with_capacity(BUFFER_BYTES), chunks: Vec::with_capacity(CHUNKS) }
     }
 
     /// An array of structures.
@@ -64,6 +68,9 @@ impl Writer {
         if records.bytes > 0 {
             self.chunks.push(self.buffer.split().freeze());
             self.chunks.extend(records.chunks);
+            if self.buffer.capacity() < BUFFER_BYTES / 8 {
+                self.buffer.reserve(BUFFER_BYTES);
+            }
         }
     }
 

@@ -99,7 +99,7 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "a node compacts one partition for every two shards at a time, and sorts keys instead of keeping a table of them",
+        why: "a node compacts one partition for every two cores at a time, and sorts keys instead of keeping a table of them",
         properties: &[
             alterable("log.cleaner.io.buffer.load.factor", Double),
             alterable("log.cleaner.io.buffer.size", Int),

@@ -76,14 +76,14 @@ impl BrokerConfig {
     }
 
     /// The sockets that further connections take: two lanes in both directions.
-    pub(crate) fn further_peer_sockets(&self, shards: usize, nodes: usize) -> u64 {
-        (4 * (self.peer_connections(shards) - 1) * nodes.saturating_sub(1)) as u64
+    pub(crate) fn further_peer_sockets(&self, cores: usize, nodes: usize) -> u64 {
+        (4 * (self.peer_connections(cores) - 1) * nodes.saturating_sub(1)) as u64
     }
 
     /// The connections for entries to each other node.
-    pub(crate) fn peer_connections(&self, shards: usize) -> usize {
+    pub(crate) fn peer_connections(&self, cores: usize) -> usize {
         match self.number("helix.peer.connections") {
-            0 => (shards / 4).clamp(1, 8),
+            0 => (cores / 4).clamp(1, 8),
             given => given,
         }
     }

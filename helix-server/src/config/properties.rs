@@ -713,8 +713,8 @@ properties! {
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
     /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
-    /// Number of tasks that process partitions; `0` means one per core, up to 64. Compaction, sorting and the
-    /// checks of compressed batches grow with it.
+    /// Number of tasks that process partitions; `0` means one for every two cores, up to 32. Compaction,
+    /// sorting and the checks of compressed batches grow with the cores, or with this number if it is set.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
     /// How often a node sends heartbeats to the others.
     "helix.heartbeat.interval.ms" => heartbeat_interval_ms: u64 = 100, "ms", Some(5..=60_000);
@@ -869,7 +869,7 @@ properties! {
         /// Maximum number of members of all share groups that fetch from this node.
         "group.share.max.share.sessions" = 2000, "", 1..=I32_MAX;
         /// Connections over which this node sends records to each other one, because clouds limit each flow.
-        /// A partition uses one of them. `0` means one for every four shards, from 1 to 8.
+        /// A partition uses one of them. `0` means one for every four cores, from 1 to 8.
         "helix.peer.connections" = 0, "", 0..=16;
     }
 }

@@ -12,6 +12,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk_meter;
+pub(crate) mod event_loop;
 pub(crate) mod hung_disk;
 mod job;
 pub(crate) mod memory;
@@ -39,14 +40,17 @@ use futures_util::future::BoxFuture;
 use helix_raft::GroupId;
 use helix_wal::disk::Disk;
 use helix_wal::{OpenError, Recovered, Wal, WalOptions};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle};
+use tokio::time::{Instant, Sleep};
 use tracing::Instrument;
 use uuid::{Builder, Uuid, Version};
 
 use self::clock::Clock;
 use self::disk_meter::DiskMeter;
+use self::event_loop::EventLoop;
 use self::metered_disk::Metered;
 use self::panics::Reporter;
 use crate::config::HostPort;
@@ -189,6 +193,7 @@ pub struct Env {
     newest: Level,
     clock: Arc<Clock>,
     disk_meter: Arc<DiskMeter>,
+    event_loop: Option<Arc<EventLoop>>,
     /// The secondary log directory that the work is for.
     dir: Option<Arc<Path>>,
     /// That directory's share of the blocking threads, so that a hung disk leaves some to the others.
@@ -208,7 +213,10 @@ impl Env {
         Self::on(Arc::new(OperatingSystem))
     }
 
-    fn on(platform: Arc<dyn Platform>) -> Self {
+    /// Real threads and time, on another platform. Tests give it a disk that hangs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on(platform: Arc<dyn Platform>) -> Self {
         let machine = Arc::clone(&platform);
         let (clock, disk_meter) = (Arc::new(Clock::new(move || machine.unix_ms())), Arc::default());
         Self {
@@ -219,6 +227,7 @@ impl Env {
             newest: Level::NEWEST,
             clock,
             disk_meter,
+            event_loop: None,
             dir: None,
             dir_threads: None,
         }
@@ -232,6 +241,36 @@ impl Env {
         observer: Arc<dyn Observer>,
     ) -> Self {
         Self { stepper: Some(stepper), observer: Some(observer), ..Self::on(platform) }
+    }
+
+    /// Adds an event loop, which serves the data path with few wake-ups of threads. Call this within the
+    /// multi-threaded runtime of the node. Each thread of the loop calls `housekeeping` about once a second.
+    ///
+    /// # Errors
+    /// If the system can't start the threads.
+    pub fn with_event_loop(self, housekeeping: fn()) -> io::Result<Self> {
+        let event_loop = EventLoop::start(Handle::current(), housekeeping)?;
+        Ok(Self { event_loop: Some(Arc::new(event_loop)), ..self })
+    }
+
+    /// The runtime for the sockets and short timers of the data path, if that has an event loop. No standby
+    /// watches its tasks, so the node spawns none there.
+    pub(crate) fn reactor(&self) -> Option<&Handle> {
+        self.event_loop.as_deref().map(EventLoop::reactor)
+    }
+
+    /// Has the event loop wait for a client's socket.
+    pub(crate) fn poll_on_event_loop(&self, socket: TcpStream) -> io::Result<TcpStream> {
+        match self.reactor() {
+            Some(reactor) => transport::move_to(socket, reactor),
+            None => Ok(socket),
+        }
+    }
+
+    /// A timer that the data path sets often. On the event loop, setting it wakes no thread.
+    pub(crate) fn sleep_until(&self, due: Instant) -> Sleep {
+        let _inside = self.reactor().map(Handle::enter);
+        tokio::time::sleep_until(due)
     }
 
     /// An environment that reports the panics of all its tasks to `supervisor`.
@@ -310,7 +349,8 @@ impl Env {
 
     /// The environment of one node, with its own clock and meter. Tests of upgrades lower `newest`.
     pub(crate) fn of_release(self, newest: Level) -> Self {
-        Self { newest, stepper: self.stepper, observer: self.observer, ..Self::on(self.platform) }
+        let Self { platform, stepper, observer, event_loop, .. } = self;
+        Self { newest, stepper, observer, event_loop, ..Self::on(platform) }
     }
 
     /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].

@@ -2,8 +2,10 @@
 //! ends.
 //!
 //! A record passes several tasks, each for a few microseconds. Tokio would wake a second thread for many of
-//! these steps, which costs more than they do. Long turns are still left to tokio, so that load spreads over
-//! the cores. So is whatever other tasks or threads wake, such as those of the heartbeats and the WAL.
+//! these steps, which costs more than they do. The [event loop](super::event_loop) decides which of the tasks
+//! that it wakes it runs itself. On tokio's workers, only short turns follow each other, so that load spreads
+//! over the cores. Whatever other tasks or threads wake, such as those of the heartbeats and the WAL, is left
+//! to tokio.
 
 mod phase;
 
@@ -13,7 +15,7 @@ use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -23,8 +25,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::phase::{AfterTurn, Phase};
+use super::event_loop::{self, Cost, Step};
 
-/// A task whose turn takes longer than this runs its next turn on its own.
+/// On a worker, a task whose turn takes longer than this runs its next turn on its own.
 const SHORT_TURN: Duration = Duration::from_micros(250);
 /// The most turns of woken tasks that follow one turn.
 const MAX_TURNS: usize = 8;
@@ -40,13 +43,15 @@ struct Round {
     woken: VecDeque<Arc<Runner>>,
     /// While a [`Gathering`] lasts: the woken tasks that are left to tokio.
     gathered: Option<Vec<Arc<Runner>>>,
+    /// The current task has called [`leave_event_loop`].
+    is_leaving: bool,
 }
 
 struct Runner {
     node: usize,
     state: Mutex<State>,
     phase: Phase,
-    is_quick: AtomicBool,
+    last_turn_us: AtomicU32,
     /// Wakes the tokio task that owns this runner.
     own: AtomicWaker,
 }
@@ -68,8 +73,17 @@ pub(crate) fn release() {
     }
 }
 
-/// A guard that holds back the tasks that this thread wakes. Another thread would otherwise take the first of
-/// many messages alone, and spend a round and a system call on it. Never hold the guard across an `await`.
+/// Continues the current task on a worker, if the event loop runs it. A task calls this before work that may
+/// be long, so that the sockets don't wait for that work.
+pub(crate) async fn leave_event_loop() {
+    if event_loop::is_current_thread() {
+        ROUND.with_borrow_mut(|round| round.is_leaving = true);
+        tokio::task::yield_now().await;
+    }
+}
+
+/// A guard that holds back the tasks that this thread leaves to tokio. Another thread would otherwise take the
+/// first of many messages alone, and spend a round and a system call on it. Never hold it across an `await`.
 pub(crate) struct Gathering(PhantomData<*const ()>);
 
 impl Gathering {
@@ -93,7 +107,8 @@ pub(crate) struct Relayed(Arc<Runner>);
 impl Relayed {
     pub(super) fn new(node: usize, task: BoxFuture<'static, ()>) -> Self {
         let (state, own) = (Mutex::new(State::Running(task)), AtomicWaker::new());
-        Self(Arc::new(Runner { node, state, own, phase: Phase::woken(), is_quick: AtomicBool::new(false) }))
+        let last_turn_us = AtomicU32::new(u32::MAX);
+        Self(Arc::new(Runner { node, state, own, phase: Phase::woken(), last_turn_us }))
     }
 }
 
@@ -103,7 +118,7 @@ impl Future for Relayed {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let runner = &self.0;
         runner.own.register(context.waker());
-        let turns = if runner.is_quick.load(Ordering::Relaxed) { MAX_TURNS } else { 0 };
+        let turns = if runner.last_turn() < SHORT_TURN { MAX_TURNS } else { 0 };
         ROUND.with_borrow_mut(|round| (round.node, round.turns_left) = (runner.node, turns));
         let mut is_quick = runner.take_turn();
         while let Some(next) = ROUND.with_borrow_mut(|round| round.woken.pop_front()) {
@@ -132,6 +147,10 @@ impl Drop for Relayed {
 }
 
 impl Runner {
+    fn last_turn(&self) -> Duration {
+        Duration::from_micros(self.last_turn_us.load(Ordering::Relaxed).into())
+    }
+
     fn take_state(&self) -> State {
         std::mem::replace(&mut self.state.lock(), State::Ended(Ok(())))
     }
@@ -142,8 +161,10 @@ impl Runner {
         let after_turn = self.phase.take_turn(|| {
             let begun = Instant::now();
             let is_pending = self.poll_task();
-            is_quick = begun.elapsed() < SHORT_TURN;
-            self.is_quick.store(is_quick, Ordering::Relaxed);
+            let is_leaving = ROUND.with_borrow_mut(|round| std::mem::take(&mut round.is_leaving));
+            let took = if is_leaving { Duration::MAX } else { begun.elapsed() };
+            is_quick = took < SHORT_TURN;
+            self.last_turn_us.store(took.as_micros().try_into().unwrap_or(u32::MAX), Ordering::Relaxed);
             is_pending
         });
         match after_turn {
@@ -166,9 +187,13 @@ impl Runner {
     }
 
     fn schedule(self: &Arc<Self>) {
+        let last_turn = self.last_turn();
+        if event_loop::offer(self, Cost::Turn { last: last_turn }) {
+            return;
+        }
         let joins = |round: &RefCell<Round>| {
             let mut round = round.borrow_mut();
-            if round.turns_left > 0 && round.node == self.node && self.is_quick.load(Ordering::Relaxed) {
+            if round.turns_left > 0 && round.node == self.node && last_turn < SHORT_TURN {
                 round.turns_left -= 1;
                 round.woken.push_back(Arc::clone(self));
             } else {
@@ -179,6 +204,16 @@ impl Runner {
         if ROUND.try_with(joins) != Ok(Some(())) {
             self.own.wake();
         }
+    }
+}
+
+impl Step for Runner {
+    fn run(self: Arc<Self>) {
+        self.take_turn();
+    }
+
+    fn pass_on(self: Arc<Self>) {
+        self.own.wake();
     }
 }
 

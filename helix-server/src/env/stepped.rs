@@ -61,7 +61,9 @@ pub(super) fn open_wal(
         let step = move || {
             let is_writer = part == WalTask::Writer;
             let delay = || is_writer.then(|| wal.throttle_delay(Instant::now().into_std())).flatten();
-            wal.step(part).then(|| delay().unwrap_or_default())
+            // The event loop of a real node makes the quick writes.
+            let has_worked = (is_writer && wal.write_queued()) || wal.step(part);
+            has_worked.then(|| delay().unwrap_or_default())
         };
         env.spawn(step_when_notified(env.clone(), notifier, Arc::clone(stepper), work, step));
     }

@@ -34,10 +34,15 @@ impl PeerConnection for TcpStream {
     }
 
     fn move_to(self: Box<Self>, runtime: &Handle) -> io::Result<PeerStream> {
-        let stream = self.into_std()?;
-        let _inside = runtime.enter();
-        Ok(Box::new(Self::from_std(stream)?))
+        Ok(Box::new(move_to(*self, runtime)?))
     }
+}
+
+/// Has another runtime wait for a socket.
+pub(super) fn move_to(socket: TcpStream, runtime: &Handle) -> io::Result<TcpStream> {
+    let socket = socket.into_std()?;
+    let _inside = runtime.enter();
+    TcpStream::from_std(socket)
 }
 
 enum TcpPeers {

@@ -14,6 +14,7 @@ use crate::durable::directories::DirId;
 use crate::durable::lost_ends::LostEnds;
 use crate::entry::ToWal;
 use crate::env::Env;
+use crate::env::event_loop::Step;
 use crate::ops::fatal::Fatal;
 use crate::watch;
 
@@ -56,6 +57,19 @@ pub(crate) struct LogDir {
     pub(crate) hangs: watch::Sender<bool>,
     pub(crate) usage: Mutex<Usage>,
     pub(crate) pending: Arc<Mutex<Pending>>,
+}
+
+/// Writes what is queued in the WAL.
+impl Step for LogDir {
+    fn run(self: Arc<Self>) {
+        if !self.wal.write_queued() {
+            self.wal.wake_writer();
+        }
+    }
+
+    fn pass_on(self: Arc<Self>) {
+        self.wal.wake_writer();
+    }
 }
 
 impl LogDir {

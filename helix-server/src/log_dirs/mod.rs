@@ -18,6 +18,7 @@ pub(crate) use self::dir::{LogDir, Usage};
 use crate::durable::directories::{DirChange, DirId, Directories, Listed};
 use crate::durable::directory_match::Offline;
 use crate::entry::ToWal;
+use crate::env::event_loop::{self, Cost};
 use crate::partition::clean_section::CleanedSegmentId;
 use crate::partition::view::PartitionView;
 use crate::watch;
@@ -100,6 +101,25 @@ impl LogDirs {
 
     pub(crate) fn get(&self, number: usize) -> &Arc<LogDir> {
         self.open[number].get().expect("only open directories have numbers")
+    }
+
+    /// Like [`LogDir::append`], for the entries of the data path. The event loop writes those of an only
+    /// directory itself. Beside others, even one that has yet to open, a slow disk would hold those up.
+    pub(crate) fn append_entries(
+        &self,
+        number: usize,
+        records: Vec<Record>,
+        durability: Durability,
+        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
+    ) {
+        let dir = self.get(number);
+        if self.open.len() > 1 {
+            return dir.append(records, durability, done);
+        }
+        dir.wal.queue(records, durability, done);
+        if !event_loop::offer(dir, Cost::DiskWrite) {
+            dir.wal.wake_writer();
+        }
     }
 
     /// Waits until a directory has this number.

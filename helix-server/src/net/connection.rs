@@ -38,6 +38,7 @@ use crate::api::{
 use crate::broker::{Broker, Budgets};
 use crate::budget::{Budget, Permit};
 use crate::env::relay;
+use crate::polling::when_woken;
 use crate::security::listener::ListenerSecurity;
 use crate::security::quota::QuotaKey;
 use crate::security::users::Users;
@@ -60,6 +61,8 @@ const MAX_OTHER_HOLD: Duration = Duration::from_secs(30);
 const DEFAULT_TIMEOUT_MS: i32 = 10_000;
 /// Requests other than Produce are small. A larger one is refused before it takes memory.
 const MAX_OTHER_REQUEST_BYTES: usize = 8 << 20;
+/// A larger request takes milliseconds to read and check.
+const MAX_EVENT_LOOP_BYTES: usize = 4 << 20;
 /// Requests before a login are this small, as in Kafka.
 const MAX_LOGIN_BYTES: usize = 512 << 10;
 /// The first bytes of a produce body, which contain acks and timeout unless the transactional id is very
@@ -264,13 +267,15 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let max_bytes = self.broker().config().socket_request_max_bytes;
         // Moving a timer to a later time takes no lock.
         let mut idle = std::pin::pin!(tokio::time::sleep(idle_limit));
+        let mut stop = self.stop.clone();
+        let mut stopped = std::pin::pin!(when_woken(async move { _ = stop.wait_for(|stop| *stop).await }));
         loop {
             if let Some(deadline) = Instant::now().checked_add(idle_limit) {
                 idle.as_mut().reset(deadline);
             }
             let has_begun = tokio::select! {
                 biased;
-                _ = self.stop.wait_for(|stop| *stop) => false,
+                () = &mut stopped => false,
                 has_begun = self.reader.fill(LENGTH_BYTES) => has_begun?,
                 () = &mut idle => false,
             };
@@ -279,7 +284,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             }
             tokio::select! {
                 biased;
-                _ = self.stop.wait_for(|stop| *stop) => return Ok(()),
+                () = &mut stopped => return Ok(()),
                 () = self.throttle.wait() => {}
             }
             let mut prefix = [0; LENGTH_BYTES];
@@ -379,9 +384,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             self.reader.discard(frame_bytes).await?;
             return Ok(ready(api::unsupported_api_versions(head.correlation_id)));
         }
-        if frame_bytes > BUFFER_BYTES || !matches!(served.key, ApiKey::Produce | ApiKey::Fetch) {
-            relay::release();
-        }
+        make_way_for_others(served.key, frame_bytes).await;
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
         self.pace.note_request(served.key, version, received);
@@ -594,6 +597,17 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         } else {
             api::refused_produce_for(head.correlation_id, head.api_version, topics, throttled)
         })
+    }
+}
+
+/// Keeps other tasks from waiting for a request that may take long.
+async fn make_way_for_others(api: ApiKey, frame_bytes: usize) {
+    let is_of_data_path = matches!(api, ApiKey::Produce | ApiKey::Fetch);
+    if frame_bytes > MAX_EVENT_LOOP_BYTES || !is_of_data_path {
+        relay::leave_event_loop().await;
+    }
+    if frame_bytes > BUFFER_BYTES || !is_of_data_path {
+        relay::release();
     }
 }
 

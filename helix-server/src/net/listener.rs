@@ -15,7 +15,7 @@ use super::admission::Admission;
 use super::connection;
 use super::connection_log::ConnectionLog;
 use crate::api::Services;
-use crate::env::open_files;
+use crate::env::{Env, open_files};
 use crate::ops::metrics::Metrics;
 use crate::security::listener::ListenerSecurity;
 use crate::watch;
@@ -41,7 +41,7 @@ impl ConnectionLimit {
     fn of_node(broker: &crate::broker::Broker) -> Self {
         let (config, limit) = (broker.config(), open_files::limit());
         let for_peers =
-            config.further_peer_sockets(broker.parts.shards.count(), broker.image().brokers().count());
+            config.further_peer_sockets(broker.parts.shards.cores(), broker.image().brokers().count());
         let rest = Self::of(config.max_connections, limit - for_peers.min(limit / 2));
         Self { open_files: rest.open_files.and(Some(limit)), ..rest }
     }
@@ -67,12 +67,15 @@ pub(crate) struct Door {
 async fn accept(
     doors: &[Door],
     last: &mut usize,
+    env: &Env,
 ) -> (Arc<ListenerSecurity>, io::Result<(TcpStream, SocketAddr)>) {
     poll_fn(|context| {
         for offset in 1..=doors.len() {
             let number = (*last + offset) % doors.len();
             if let Poll::Ready(accepted) = doors[number].listener.poll_accept(context) {
                 *last = number;
+                let accepted =
+                    accepted.and_then(|(socket, peer)| Ok((env.poll_on_event_loop(socket)?, peer)));
                 return Poll::Ready((Arc::clone(&doors[number].security), accepted));
             }
         }
@@ -96,7 +99,7 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
             biased;
             _ = stop.wait_for(|stop| *stop) => break,
             Some(ended) = connections.join_next() => note_panic(ended, broker.metrics()),
-            (security, accepted) = accept(&doors, &mut last) => match accepted {
+            (security, accepted) = accept(&doors, &mut last, broker.env()) => match accepted {
                 Ok((socket, mut peer)) => {
                     // An IPv6 socket shows its IPv4 clients as `::ffff:a.b.c.d`.
                     peer.set_ip(peer.ip().to_canonical());

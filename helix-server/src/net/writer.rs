@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
+use smallvec::SmallVec;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -18,6 +19,8 @@ use tokio::time::Instant;
 use crate::api::{Outcome, PendingOutcome, ReadingPace, Response};
 use crate::broker::Broker;
 use crate::budget::{Budget, Pause, Permit};
+use crate::pieces;
+use crate::polling::timeout_once_pending;
 
 /// How many bytes are gathered before they are written, even if more responses are ready.
 const FLUSH_BYTES: usize = 256 * 1024;
@@ -54,6 +57,8 @@ impl Patience {
 #[derive(Default)]
 struct Outgoing {
     chunks: VecDeque<Bytes>,
+    /// The memory of the length prefixes, which is reused once they are sent.
+    prefixes: BytesMut,
     bytes: usize,
     permits: Vec<Permit>,
     /// Set while the client is paused. Dropped last, after the permits.
@@ -116,11 +121,11 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         while !self.outgoing.chunks.is_empty() {
             match self.write(responding).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
-                written => self.outgoing.advance(written),
+                written => pieces::advance(&mut self.outgoing.chunks, written),
             }
         }
         // TLS may hold back the end of a response until then.
-        tokio::time::timeout(self.patience.max_idle, self.socket.flush())
+        timeout_once_pending(self.patience.max_idle, self.socket.flush())
             .await
             .map_err(io::Error::from)??;
         self.patience.pace.note_write(begun.elapsed());
@@ -132,10 +137,10 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     /// Writes as much as the client accepts. Waits if it accepts nothing.
     async fn write(&mut self, responding: bool) -> io::Result<usize> {
         let chunks = self.outgoing.chunks.iter().take(MAX_SLICES);
-        let slices: Vec<IoSlice<'_>> = chunks.map(|chunk| IoSlice::new(chunk)).collect();
+        let slices: SmallVec<[IoSlice<'_>; 16]> = chunks.map(|chunk| IoSlice::new(chunk)).collect();
         let mut write = std::pin::pin!(self.socket.write_vectored(&slices));
         let max_idle = self.patience.max_idle;
-        if let Ok(written) = tokio::time::timeout(PAUSE_AFTER.min(max_idle), &mut write).await {
+        if let Ok(written) = timeout_once_pending(PAUSE_AFTER.min(max_idle), &mut write).await {
             return written;
         }
         let held = self.patience.held(&self.outgoing.permits, responding, !self.queue.is_empty());
@@ -174,21 +179,11 @@ impl Patience {
 impl Outgoing {
     fn push(&mut self, response: Response) {
         let bytes: usize = response.chunks.iter().map(Bytes::len).sum();
-        self.chunks.push_back(Bytes::copy_from_slice(&(bytes as u32).to_be_bytes()));
+        self.prefixes.put_u32(bytes as u32);
+        self.chunks.push_back(self.prefixes.split().freeze());
         self.chunks.extend(response.chunks);
         self.bytes += bytes + 4;
         self.permits.extend(response.permit);
-    }
-
-    fn advance(&mut self, mut written: usize) {
-        while let Some(first) = self.chunks.front_mut() {
-            if written < first.len() {
-                first.advance(written);
-                return;
-            }
-            written -= first.len();
-            self.chunks.pop_front();
-        }
     }
 }
 

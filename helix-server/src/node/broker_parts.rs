@@ -130,7 +130,7 @@ pub(super) fn gather(
             fetch: Budget::new(memory.fetch_bytes - memory.fetch_bytes / SLOW_FETCH_SHARE),
             slow_fetch: Budget::new(memory.fetch_bytes / SLOW_FETCH_SHARE),
             searches: Budget::new(MAX_SEARCHES),
-            inspections: Budget::new(inspections(parts.shards.count(), broker.memory_bytes)),
+            inspections: Budget::new(inspections(parts.shards.cores(), broker.memory_bytes)),
             costly_search: Budget::new(1),
             costly_inspection: Budget::new(1),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),

@@ -329,7 +329,7 @@ fn start_reclaimers(
     dirs: &Arc<LogDirs>,
     metadata_applied: &watch::Receiver<Index>,
 ) -> Vec<Task<()>> {
-    let threads = parts.shards.count().div_ceil(2 * dirs.numbers().len());
+    let threads = parts.shards.cores().div_ceil(2 * dirs.numbers().len());
     let interval = parts.config.broker.wal_reclaim_interval();
     let segment_bytes = parts.config.broker.wal_segment_bytes;
     let start = |number| {

@@ -76,7 +76,7 @@ pub(super) async fn join(
         storage.confirm_directories(&founded)?;
         return Ok(Joined { storage, events, peers: None, founded });
     };
-    let streams = parts.config.broker.peer_connections(parts.shards.count());
+    let streams = parts.config.broker.peer_connections(parts.shards.cores());
     let marks = std::mem::take(&mut storage.peer_marks);
     let peers = Arc::new(crate::peers::start(
         peer_options(parts, &storage, listener, tls),

@@ -158,7 +158,7 @@ async fn run_node(
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;
     let security = Arc::new(Security::open(&config, unix_s(&env))?);
-    let (shards, mailboxes) = Shards::new(shard_count(&config));
+    let (shards, mailboxes) = new_shards(&config);
     let parts = new_parts(env, Arc::new(config), shards);
     parts.metrics.started(parts.env.unix_ms());
     let certificates = Arc::clone(&security);
@@ -320,11 +320,11 @@ fn unix_s(env: &Env) -> u64 {
     env.unix_ms().max(0).unsigned_abs() / 1000
 }
 
-fn shard_count(config: &ServerConfig) -> usize {
+fn new_shards(config: &ServerConfig) -> (Shards, Mailboxes) {
+    let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
     match config.broker.shards {
-        0 => std::thread::available_parallelism()
-            .map_or(1, |cores| cores.get().min(helix_raft::BUCKETS.into())),
-        given => given,
+        0 => Shards::for_cores(cores().min(helix_raft::BUCKETS.into())),
+        given => Shards::new(given),
     }
 }
 

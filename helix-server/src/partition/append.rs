@@ -5,7 +5,8 @@
 
 use bytes::Bytes;
 use helix_raft::{Index, Term, planted};
-use helix_wal::{Offset, Payload};
+use helix_wal::Offset;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use super::producers::{Decision, ProducerBatch, SentBatch, SequenceClaim, SequenceError, reject_gap};
@@ -42,7 +43,7 @@ struct EntryBuilder {
     base_offset: i64,
     next_offset: i64,
     max_timestamp_ms: i64,
-    chunks: Vec<Bytes>,
+    chunks: SmallVec<[Bytes; 4]>,
     hasher: crc32fast::Hasher,
     waiting: Vec<PendingReply>,
     batches: usize,
@@ -68,7 +69,7 @@ impl Partition {
             base_offset: next_offset.0 as i64,
             next_offset: next_offset.0 as i64,
             max_timestamp_ms: -1,
-            chunks: Vec::with_capacity(requests.len() * 2),
+            chunks: SmallVec::with_capacity(requests.len() * 2),
             hasher: crc32fast::Hasher::new(),
             waiting: Vec::with_capacity(requests.len()),
             batches: 0,
@@ -282,7 +283,7 @@ impl EntryBuilder {
             base_offset: Offset(self.base_offset as u64),
             offset_count: (self.next_offset - self.base_offset) as u32,
             max_timestamp_ms: self.max_timestamp_ms,
-            payload: Payload::from_parts_verified(slices::gather(&self.chunks), self.hasher.finalize()),
+            payload: slices::gather_payload(&self.chunks, self.hasher.finalize()),
         };
         Prepared { command, waiting: self.waiting, batches: self.batches }
     }

@@ -125,13 +125,25 @@ pub fn take_batches(
 /// Copies neighbouring small chunks into one of exactly their size. They then no longer keep alive the
 /// buffers that they are slices of.
 pub fn gather(chunks: &[Bytes]) -> Vec<Bytes> {
-    let is_small = |chunk: &Bytes| chunk.len() < SMALL_CHUNK_BYTES;
     let runs = chunks.chunk_by(|one, next| is_small(one) && is_small(next));
     let gathered = runs.map(|run| match run {
         [only] => only.clone(),
         many => Bytes::from(many.concat()),
     });
     gathered.collect()
+}
+
+/// A payload of [gathered](gather) chunks with this checksum.
+pub(super) fn gather_payload(chunks: &[Bytes], crc32: u32) -> Payload {
+    if chunks.iter().all(is_small) {
+        Payload::from_bytes_verified(chunks.concat().into(), crc32)
+    } else {
+        Payload::from_parts_verified(gather(chunks), crc32)
+    }
+}
+
+fn is_small(chunk: &Bytes) -> bool {
+    chunk.len() < SMALL_CHUNK_BYTES
 }
 
 /// The batches of a payload, each as one buffer. Copies only batches that span chunks.

@@ -29,6 +29,7 @@ use super::streams::MAX_STREAMS;
 use crate::env::{PeerListener, PeerStream};
 use crate::log_limit::LogLimit;
 use crate::ops::connection_slots::{ConnectionSlot, ConnectionSlots};
+use crate::polling::{timeout_once_pending, when_woken};
 use crate::security::certificate_advice;
 use crate::watch;
 
@@ -150,7 +151,7 @@ async fn serve(
     if is_control {
         return finish(*encrypted).await;
     }
-    match encrypted.move_to(&runtime) {
+    match encrypted.move_to(env.reactor().unwrap_or(&runtime)) {
         Ok(encrypted) => drop(env.spawn_on(&runtime, finish(encrypted))),
         Err(error) => tracing::warn!("cannot serve a data connection: {error}"),
     }
@@ -191,7 +192,7 @@ async fn identify(
         Lane::Control => receive(context, stream, hello, number, stop).await,
         Lane::Data | Lane::Bulk => {
             let env = context.env.clone();
-            match stream.move_to(&data_runtime) {
+            match stream.move_to(env.reactor().unwrap_or(&data_runtime)) {
                 Ok(stream) => {
                     drop(
                         env.spawn_on(
@@ -273,8 +274,8 @@ async fn receive(
         Connection { context: &context, reassembly, received_bytes, identity, lane, reader, batch };
     let ended = tokio::select! {
         biased;
-        _ = stop.wait_for(|stop| *stop) => Ok(()),
-        _ = cancelled.wait_for(|cancelled| *cancelled) => Ok(()),
+        _ = when_woken(stop.wait_for(|stop| *stop)) => Ok(()),
+        _ = when_woken(cancelled.wait_for(|cancelled| *cancelled)) => Ok(()),
         ended = connection.run() => ended,
     };
     context.unregister(identity.node, (lane, number), id);
@@ -310,7 +311,7 @@ impl Connection<'_> {
                 self.with_reassembly(|reassembly| reassembly.begin_frame(Instant::now()));
             }
             let permit = self.permit(&header).await;
-            let (meta, payloads) = timeout(self.context.limits.stall, self.reader.body(&header))
+            let (meta, payloads) = timeout_once_pending(self.context.limits.stall, self.reader.body(&header))
                 .await
                 .map_err(|_| InboundError::Stalled)??;
             if !self.context.roster.is_current(&self.identity) {

@@ -1,26 +1,25 @@
 //! Sending: the connections to one other node, and their queues.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use helix_raft::Message;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use super::addresses::{Address, Addresses, Source};
+use super::batch::Batch;
 use super::bulk::Reassembly;
-use super::codec;
 use super::context::PeerContext;
 use super::encryption;
 use super::events::PeerState;
-use super::frame::{self, FRAME_HEADER_BYTES, FrameKind};
+use super::frame::FrameKind;
 use super::hello::{
     Abilities, Hello, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane, MAX_HELLO_BYTES,
     Protocol, Refusal, decode_answer, encode_stream_hello,
@@ -36,7 +35,7 @@ use crate::entry::Command;
 use crate::env::PeerStream;
 use crate::ids::NodeId;
 use crate::levels::Level;
-use crate::pieces::{self, Pieces};
+use crate::polling::when_woken;
 use crate::watch;
 
 /// How much later than its node a proxy at the listed address may begin to listen.
@@ -50,12 +49,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Most bytes per write, unless a single message is longer.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_MESSAGES: usize = 512;
-/// Most slices per system call.
-const SLICES: usize = 64;
-/// Memory for the heads and small payloads of a batch.
-const SCRATCH_BYTES: usize = 32 << 10;
-/// Longer payloads are not copied.
-const OWN_CHUNK_BYTES: usize = 4 << 10;
 
 /// The connections to one node.
 pub(super) struct Link {
@@ -393,7 +386,7 @@ pub(super) async fn run(context: Arc<PeerContext>, link: Arc<Link>, flow: Flow, 
     let mut ended = link.ended.subscribe();
     tokio::select! {
         biased;
-        _ = ended.wait_for(|ended| *ended) => {}
+        _ = when_woken(ended.wait_for(|ended| *ended)) => {}
         () = keep_connected(context, link, flow, stop) => {}
     }
 }
@@ -449,8 +442,8 @@ async fn keep_connected(
                 }
                 let ended = tokio::select! {
                     biased;
-                    _ = stop.wait_for(|stop| *stop) => None,
-                    _ = renewals.changed() => Some("renewing the connection".to_owned()),
+                    _ = when_woken(stop.wait_for(|stop| *stop)) => None,
+                    _ = when_woken(renewals.changed()) => Some("renewing the connection".to_owned()),
                     error = serve(&context, &link, flow, stream, &identity) => Some(error.to_string()),
                 };
                 *lane_link.connected.lock() = None;
@@ -543,7 +536,10 @@ async fn connect_to(
     address: &Address,
 ) -> Result<(PeerStream, Connected), ConnectError> {
     let connect_as = |format| async move {
-        let stream = dial(context, address).await?;
+        let mut stream = dial(context, address).await?;
+        if let Some(reactor) = context.env.reactor().filter(|_| flow.0 == Lane::Data) {
+            stream = stream.move_to(reactor).map_err(ConnectError::Unreachable)?;
+        }
         let greeting = async {
             let stream = encrypt(context, link, flow, address, stream).await?;
             shake_hands(context, link, flow, stream, format).await
@@ -668,24 +664,29 @@ async fn serve(
 ) -> io::Error {
     let (mut read, mut write) = tokio::io::split(stream);
     let lane_link = link.lane(flow);
-    let mut scratch = BytesMut::new();
+    let max_frame_bytes = match flow.0 {
+        Lane::Control => context.limits.max_control_frame_bytes,
+        Lane::Data | Lane::Bulk => context.limits.max_data_frame_bytes,
+    };
+    let (mut items, mut batch) = (Vec::new(), Batch::new(*identity, max_frame_bytes));
     let sending = async {
         loop {
-            let batch = lane_link.queue.next_batch(BATCH_BYTES, BATCH_MESSAGES).await;
-            let batch = Batch::encode(context, link, flow.0, batch, identity, &mut scratch);
-            lane_link.dropped(batch.dropped);
-            let (messages, bytes) = (batch.messages as u64, batch.bytes as u64);
-            if let Err(error) = write_all(&mut write, batch.chunks, context.limits.stall).await {
-                return error;
-            }
-            lane_link.sent_messages.fetch_add(messages, Ordering::Relaxed);
-            lane_link.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+            lane_link.queue.next_batch(BATCH_BYTES, BATCH_MESSAGES, &mut items).await;
+            let taken = items.len();
+            let messages = batch.encode(items.drain(..), context.me().shares_cluster_with(identity));
+            lane_link.dropped(taken - messages);
+            let bytes = match batch.write(&mut write, context.limits.stall).await {
+                Ok(bytes) => bytes,
+                Err(error) => return error,
+            };
+            lane_link.sent_messages.fetch_add(messages as u64, Ordering::Relaxed);
+            lane_link.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     };
     tokio::select! {
         biased;
         error = sending => error,
-        error = closed(&mut read) => error,
+        error = when_woken(closed(&mut read)) => error,
     }
 }
 
@@ -697,180 +698,5 @@ async fn closed(read: &mut (impl AsyncRead + Unpin)) -> io::Error {
             io::Error::new(io::ErrorKind::InvalidData, "the other side sent data on a one-way connection")
         }
         Err(error) => error,
-    }
-}
-
-/// Encoded frames. Small payloads are copied next to their heads, and long ones are the slices that were
-/// received.
-#[derive(Default)]
-struct Batch {
-    chunks: Vec<Bytes>,
-    messages: usize,
-    bytes: usize,
-    dropped: usize,
-}
-
-impl Batch {
-    fn encode(
-        context: &PeerContext,
-        link: &Link,
-        lane: Lane,
-        items: Vec<Outgoing>,
-        identity: &Identity,
-        scratch: &mut BytesMut,
-    ) -> Self {
-        let same_cluster = context.me().shares_cluster_with(identity);
-        let limit = match lane {
-            Lane::Control => context.limits.max_control_frame_bytes,
-            Lane::Data | Lane::Bulk => context.limits.max_data_frame_bytes,
-        };
-        let mut batch = Self::default();
-        let mut payloads = Vec::new();
-        scratch.reserve(SCRATCH_BYTES);
-        for item in items {
-            let sent = match item {
-                Outgoing::Frame { bytes, founding } => {
-                    let allowed = founding || same_cluster;
-                    if allowed {
-                        batch.add(&bytes, scratch);
-                    }
-                    allowed
-                }
-                // The message is for a process that is gone.
-                Outgoing::Raft { message, .. }
-                    if !same_cluster
-                        || message.to != identity.replica
-                        || message.to_incarnation.get() != 0
-                            && message.to_incarnation != identity.incarnation =>
-                {
-                    false
-                }
-                Outgoing::Raft { message, part } => {
-                    let encoded = encode_raft(&message, part, limit, scratch, &mut payloads);
-                    if let Err(bytes) = encoded {
-                        tracing::error!(
-                            node = %link.node, group = %message.group, bytes, limit,
-                            "cannot send a message above the limit for frames: raise the limit on every node"
-                        );
-                        payloads.clear();
-                    }
-                    payloads.drain(..).for_each(|payload| batch.add(&payload, scratch));
-                    encoded.is_ok()
-                }
-            };
-            *(if sent { &mut batch.messages } else { &mut batch.dropped }) += 1;
-        }
-        batch.end_chunk(scratch);
-        batch.bytes = batch.chunks.iter().map(Bytes::len).sum();
-        batch
-    }
-
-    /// Adds bytes that follow those in `scratch`.
-    fn add(&mut self, bytes: &Bytes, scratch: &mut BytesMut) {
-        if bytes.len() < OWN_CHUNK_BYTES {
-            scratch.extend_from_slice(bytes);
-        } else {
-            self.end_chunk(scratch);
-            self.chunks.push(bytes.clone());
-        }
-    }
-
-    fn end_chunk(&mut self, scratch: &mut BytesMut) {
-        if !scratch.is_empty() {
-            self.chunks.push(scratch.split().freeze());
-        }
-    }
-}
-
-/// Appends the frame of a message to `scratch` without its payloads, which go to `payloads`. If the frame is
-/// too long, `scratch` stays as it was, and the error is the length.
-fn encode_raft(
-    message: &Message<Command>,
-    part: Part,
-    limit: usize,
-    scratch: &mut BytesMut,
-    payloads: &mut Vec<Bytes>,
-) -> Result<(), usize> {
-    let start = scratch.len();
-    scratch.put_bytes(0, FRAME_HEADER_BYTES);
-    let kind = match part {
-        Part::Whole => {
-            codec::encode(message, scratch, payloads);
-            FrameKind::Raft
-        }
-        Part::Description(number) => {
-            scratch.put_u64_le(number);
-            codec::encode(message, scratch, payloads);
-            payloads.clear();
-            FrameKind::Description
-        }
-        Part::Payloads(number) => {
-            scratch.put_u64_le(number);
-            payloads.extend(codec::payloads(message).cloned());
-            FrameKind::Payloads
-        }
-    };
-    let payload_bytes = payloads.iter().map(Bytes::len).sum();
-    let length = scratch.len() - start - FRAME_HEADER_BYTES + payload_bytes;
-    if length > limit || frame::finish(scratch, start, kind, payload_bytes).is_err() {
-        scratch.truncate(start);
-        return Err(length);
-    }
-    Ok(())
-}
-
-/// Writes all chunks. Fails if there is no progress for `stall`.
-async fn write_all(
-    stream: &mut (impl AsyncWrite + Unpin),
-    mut chunks: Vec<Bytes>,
-    stall: Duration,
-) -> io::Result<()> {
-    // Writing only empty slices returns 0, which would look like a broken connection.
-    chunks.retain(|chunk| !chunk.is_empty());
-    let pieces = Pieces::of(chunks.iter().map(Bytes::len).sum());
-    let mut next = 0;
-    while next < chunks.len() {
-        let piece_bytes = pieces.next().await;
-        let slices: Vec<IoSlice<'_>> =
-            pieces::first_bytes(&chunks[next..], piece_bytes).take(SLICES).collect();
-        let mut written = match timeout(stall, stream.write_vectored(&slices)).await {
-            Ok(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
-            Ok(written) => written?,
-            Err(_) => {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "no progress in sending for too long"));
-            }
-        };
-        while next < chunks.len() && written >= chunks[next].len() {
-            written -= chunks[next].len();
-            // Releases memory as it is sent, not only after the whole batch.
-            chunks[next] = Bytes::new();
-            next += 1;
-        }
-        if written > 0 {
-            chunks[next].advance(written);
-        }
-    }
-    // TLS may hold back the end until then.
-    timeout(stall, stream.flush()).await.map_err(io::Error::from)?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn chunks_of_any_size_arrive_in_order() {
-        let chunks: Vec<Bytes> =
-            (0..500_u32).map(|n| Bytes::from(vec![n as u8; (n % 37) as usize])).collect();
-        let expected = chunks.concat();
-        let (mut near, mut far) = tokio::io::duplex(61);
-        let writing = async {
-            write_all(&mut near, chunks, Duration::from_secs(60)).await.unwrap();
-            drop(near);
-        };
-        let mut received = Vec::new();
-        let (_, read) = tokio::join!(writing, far.read_to_end(&mut received));
-        read.unwrap();
-        assert_eq!(received, expected);
     }
 }

@@ -10,11 +10,12 @@
 //! Delivery is not reliable. A message that cannot be sent is dropped and counted, and its sender repeats it
 //! if necessary, as Raft does. Sending never blocks, and every queue is limited in bytes.
 //!
-//! Read [`hello`] (who may connect), [`frame`] and [`codec`] (encoding), then `link` (sending), `inbound`
-//! (receiving), `bulk` (messages sent in two parts) and `heartbeats`.
+//! Read [`hello`] (who may connect), [`frame`] and [`codec`] (encoding), then `link` and `batch` (sending),
+//! `inbound` (receiving), `bulk` (messages sent in two parts) and `heartbeats`.
 
 mod acquaintances;
 mod addresses;
+mod batch;
 pub mod board;
 mod bulk;
 pub mod codec;

@@ -144,20 +144,19 @@ impl SendQueue {
         self.waiting.lock().bytes
     }
 
-    /// Waits for a message and takes it, along with further ones up to these limits.
-    pub(super) async fn next_batch(&self, max_bytes: usize, max_items: usize) -> Vec<Outgoing> {
+    /// Waits for a message and moves it to the empty `batch`, along with further ones up to these limits.
+    pub(super) async fn next_batch(&self, max_bytes: usize, max_items: usize, batch: &mut Vec<Outgoing>) {
         loop {
-            let batch = self.take(max_bytes, max_items);
+            self.take_into(max_bytes, max_items, batch);
             if !batch.is_empty() {
-                return batch;
+                return;
             }
             self.arrived.notified().await;
         }
     }
 
-    fn take(&self, max_bytes: usize, max_items: usize) -> Vec<Outgoing> {
+    fn take_into(&self, max_bytes: usize, max_items: usize, batch: &mut Vec<Outgoing>) {
         let mut waiting = self.waiting.lock();
-        let mut batch = Vec::new();
         let mut bytes = 0;
         while batch.len() < max_items
             && let Some(next) = waiting.queue.front().map(Outgoing::len_bytes)
@@ -168,7 +167,6 @@ impl SendQueue {
             batch.extend(waiting.queue.pop_front());
         }
         self.all_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        batch
     }
 }
 
@@ -191,6 +189,14 @@ pub(super) fn payload_bytes(message: &Message<Command>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl SendQueue {
+        fn take(&self, max_bytes: usize, max_items: usize) -> Vec<Outgoing> {
+            let mut batch = Vec::new();
+            self.take_into(max_bytes, max_items, &mut batch);
+            batch
+        }
+    }
 
     fn frame(length: usize) -> Outgoing {
         Outgoing::Frame { bytes: Bytes::from(vec![0; length]), founding: false }

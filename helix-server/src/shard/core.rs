@@ -2,6 +2,7 @@
 //! core returns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use helix_raft::{
-    Durability, GroupId, HardState, Incarnation, Index, Message, MultiRaft, ProposeError, ReplicaId,
+    Durability, GroupId, HardState, Incarnation, Index, Message, MultiRaft, ProposeError, Ready, ReplicaId,
     StepOutcome, Term, planted,
 };
 use helix_wal::{Payload, RecoveredGroup, SpaceClass};
@@ -57,6 +58,7 @@ use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
 use crate::shard::replicas::Replicas;
 use crate::shard::tails::Tails;
 use crate::shard::throttle::Throttle;
+use crate::shard::wal_writes::{Positions, WalWrites};
 use crate::shard::work::Work;
 use crate::watch;
 
@@ -166,6 +168,8 @@ pub(crate) struct Shard {
     pub(super) checkpoints: CheckpointQueue,
     /// Set while the shard has slept since it handed entries to the WAL.
     pub(super) nap: Option<Nap>,
+    /// Empty between the rounds, which reuse their memory.
+    pub(super) reused: (Ready<Command>, WalWrites),
 }
 
 impl Shard {
@@ -203,6 +207,7 @@ impl Shard {
             arbitration: Arbitration::default(),
             checkpoints: CheckpointQueue::default(),
             nap: None,
+            reused: Default::default(),
         }
     }
 
@@ -228,18 +233,12 @@ impl Shard {
             if took >= LONG_ROUND {
                 tokio::task::yield_now().await;
             }
-            let lingering = async {
-                match linger_ends {
-                    Some(due) => tokio::time::sleep_until(due).await,
-                    None => std::future::pending().await,
-                }
-            };
             if before_tick.is_none() {
                 tokio::select! {
                     biased;
                     _ = tick.tick() => before_tick = Some(mailbox.len()),
                     () = mailbox.arrival() => {}
-                    () = lingering => {}
+                    () = linger(&self.context.env, linger_ends) => {}
                 }
             }
             round_started = Instant::now();
@@ -439,9 +438,11 @@ impl Shard {
 
     /// Makes entries of the gathered batches that are due. Returns when the next ones are.
     fn flush_gathered(&mut self) -> Option<Instant> {
+        let mut waiting = self.work.gathering.first().copied();
+        let now = waiting.map(|_| Instant::now())?;
         let mut next: Option<Instant> = None;
-        let now = Instant::now();
-        for group in std::mem::take(&mut self.work.gathering) {
+        while let Some(group) = waiting {
+            self.work.gathering.remove(&group);
             self.guarded(group, |shard| {
                 if shard.poll_gathered(group, now) == Gather::Flush {
                     shard.flush(group, now);
@@ -455,6 +456,7 @@ impl Shard {
                 next = Some(next.map_or(due, |n| n.min(due)));
                 shard.work.gathering.insert(group);
             });
+            waiting = self.work.gathering.range((Excluded(group), Unbounded)).next().copied();
         }
         next
     }
@@ -548,7 +550,7 @@ impl Shard {
         self.raft.hard_state_persisted(group, state);
     }
 
-    fn on_stored(&mut self, positions: Vec<(GroupId, Index, Term)>, durability: Durability) {
+    fn on_stored(&mut self, positions: Positions, durability: Durability) {
         for (group, index, term) in positions {
             self.guarded(group, |shard| {
                 shard.context.env.show(group, &Event::Stored { index, term, durability });
@@ -595,6 +597,14 @@ impl Shard {
         self.early.expire(self.ticks);
         self.observe_peers();
         self.maintain();
+    }
+}
+
+/// Waits until gathered batches are due, if there are any.
+async fn linger(env: &Env, until: Option<Instant>) {
+    match until {
+        Some(due) => env.sleep_until(due).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use super::channel::{Nap, Receiver, Sender, channel};
 use super::diverged_file::DivergedFile;
 use super::entries::Unreadable;
+use super::wal_writes::Positions;
 use crate::config::topic::TopicConfig;
 use crate::controller::arbiter::VoteRequest;
 use crate::controller::commands::METADATA_GROUP;
@@ -47,6 +48,7 @@ use crate::shard::stage::Changing;
 #[derive(Debug, Clone)]
 pub struct Shards {
     mailboxes: Arc<[Sender<ShardMessage>]>,
+    cores: usize,
 }
 
 /// The receiving end of a shard's mailbox.
@@ -79,7 +81,7 @@ pub(crate) enum ShardMessage {
     /// The stored snapshot or checkpoint of a group is unreadable.
     StateDamaged(GroupId),
     /// The WAL has stored entries up to these positions, with this durability.
-    Stored { positions: Vec<(GroupId, Index, Term)>, durability: Durability },
+    Stored { positions: Positions, durability: Durability },
     /// The WAL did not store entries of a group, nor anything of that group that was handed to the WAL after
     /// them.
     AppendFailed { group: GroupId },
@@ -386,7 +388,19 @@ impl Shards {
     /// Creates the mailboxes of `count` shards.
     pub(crate) fn new(count: usize) -> (Self, Mailboxes) {
         let (senders, receivers): (Vec<_>, Vec<_>) = (0..count.max(1)).map(|_| channel()).unzip();
-        (Self { mailboxes: senders.into() }, receivers)
+        (Self { cores: senders.len(), mailboxes: senders.into() }, receivers)
+    }
+
+    /// Creates a mailbox for every second core. Shards need less than half of the CPU time, and a request costs
+    /// a round in each shard that has one of its partitions.
+    pub(crate) fn for_cores(cores: usize) -> (Self, Mailboxes) {
+        let (shards, mailboxes) = Self::new(cores.div_ceil(2));
+        (Self { cores, ..shards }, mailboxes)
+    }
+
+    /// The cores by which the node sizes its other work: `helix.shards`, if that is set.
+    pub(crate) const fn cores(&self) -> usize {
+        self.cores
     }
 
     /// The number of shards.
@@ -599,13 +613,15 @@ impl Shards {
 
     /// Distributes Raft messages of another node to the shards.
     pub(crate) fn peer_messages(&self, messages: Vec<Inbound>) {
-        if let [one] = &messages[..] {
-            let shard = self.shard_of(one.message.group);
+        let shard_of = |inbound: &Inbound| self.shard_of(inbound.message.group);
+        if let Some(shard) = messages.first().map(shard_of)
+            && messages[1..].iter().all(|inbound| shard_of(inbound) == shard)
+        {
             return self.send_to(shard, ShardMessage::Peer(messages));
         }
         let mut parts: Vec<Vec<Inbound>> = (0..self.count()).map(|_| Vec::new()).collect();
         for inbound in messages {
-            parts[self.shard_of(inbound.message.group)].push(inbound);
+            parts[shard_of(&inbound)].push(inbound);
         }
         for (shard, messages) in parts.into_iter().enumerate().filter(|(_, part)| !part.is_empty()) {
             self.send_to(shard, ShardMessage::Peer(messages));

@@ -53,6 +53,7 @@ mod takeover;
 pub(crate) mod throttle;
 mod tier;
 mod transitions;
+mod wal_writes;
 mod work;
 
 pub(crate) use self::core::{Shard, ShardContext, TICK};

@@ -2,14 +2,13 @@
 //! committed entries to the state machines. This is the only place where consensus, storage and the state
 //! machines meet.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_raft::{
     Body, CommittedRange, Durability, Entry, GroupId, HardState, Index, ReadRequest, Ready, ReplicaId,
     Snapshot, Term, planted,
 };
-use helix_wal::{ReadLimit, Record};
+use helix_wal::ReadLimit;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -30,71 +29,25 @@ use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_w
 use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::replica::{Machine, Replica};
+use crate::shard::wal_writes::{Positions, WalWrites};
 
 /// Bytes read from the WAL at a time for committed entries that are not in memory.
 const COMMITTED_READ_BYTES: u64 = 4 << 20;
-
-/// What one call of `process_ready` writes to the WAL.
-#[derive(Default)]
-struct WalWrites {
-    /// Runs of records that need the same durability, in the order of each directory.
-    runs: Vec<Run>,
-    /// Positions up to which groups need their entries synced, including those of this round.
-    syncs: BTreeMap<usize, Vec<(GroupId, Index, Term)>>,
-}
-
-struct Run {
-    dir: usize,
-    durability: Durability,
-    /// A large record, alone: the WAL writes it in pieces, and other records need not wait for it.
-    is_large: bool,
-    records: Vec<Record>,
-    positions: Vec<(GroupId, Index, Term)>,
-}
-
-impl WalWrites {
-    fn add(
-        &mut self,
-        dir: usize,
-        record: Record,
-        (group, index, term): (GroupId, Index, Term),
-        durability: Durability,
-        is_large: bool,
-    ) {
-        let fits = |run: &Run| run.durability == durability && !run.is_large && !is_large;
-        let last = self.runs.iter().rposition(|run| run.dir == dir);
-        let at = last.filter(|at| fits(&self.runs[*at])).unwrap_or_else(|| {
-            self.runs.push(Run { dir, durability, is_large, records: Vec::new(), positions: Vec::new() });
-            self.runs.len() - 1
-        });
-        let run = &mut self.runs[at];
-        run.records.push(record);
-        match run.positions.last_mut().filter(|(last, ..)| *last == group) {
-            Some(position) => *position = (group, index, term),
-            None => run.positions.push((group, index, term)),
-        }
-    }
-}
 
 impl Shard {
     /// Carries out everything that the core returns, until it returns nothing more.
     pub(super) fn process_ready(&mut self) {
         self.remove_closed_tails();
         let gathering = Gathering::begin();
-        let mut writes = WalWrites::default();
+        let (mut ready, mut writes) = std::mem::take(&mut self.reused);
         let mut leadership_changed = false;
-        loop {
-            let ready = self.raft.take_ready();
-            if ready.is_empty() {
-                break;
-            }
-            for (group, ready) in ready {
-                leadership_changed |= ready.role_changed.is_some();
-                self.guarded(group, |shard| shard.process(group, ready, &mut writes));
-            }
+        while let Some(group) = self.raft.next_ready(&mut ready) {
+            leadership_changed |= ready.role_changed.is_some();
+            self.guarded(group, |shard| shard.process(group, &mut ready, &mut writes));
         }
         drop(gathering);
-        self.write(writes);
+        self.write(&mut writes);
+        self.reused = (ready, writes);
         self.announce_updates();
         self.trim_tails();
         if leadership_changed {
@@ -116,8 +69,8 @@ impl Shard {
         }
     }
 
-    fn process(&mut self, group: GroupId, ready: Ready<Command>, writes: &mut WalWrites) {
-        self.show_committed(group, &ready);
+    fn process(&mut self, group: GroupId, ready: &mut Ready<Command>, writes: &mut WalWrites) {
+        self.show_committed(group, ready);
         if let Some(state) = ready.hard_state {
             self.persist_vote(group, state);
         }
@@ -131,20 +84,20 @@ impl Shard {
                 position.term,
             ));
         }
-        for message in ready.messages {
+        for message in ready.messages.drain(..) {
             self.context.cluster.send_raft(message);
         }
-        self.apply_all(group, ready.committed);
+        self.apply_all(group, &ready.committed);
         if let Some(range) = ready.committed_to_read {
             self.read_committed(group, range);
         }
-        for request in ready.reads {
+        for request in ready.reads.drain(..) {
             self.read_for_follower(group, request);
         }
-        for to in ready.needs_snapshot {
+        for to in ready.needs_snapshot.drain(..) {
             self.provide_snapshot(group, to);
         }
-        if let Some(snapshot) = ready.snapshot {
+        if let Some(snapshot) = ready.snapshot.take() {
             self.install(group, *snapshot);
         }
         if ready.unclean_recovery {
@@ -228,13 +181,16 @@ impl Shard {
         }
     }
 
-    fn write(&mut self, writes: WalWrites) {
-        // Permits of messages without entries are released as well. The first run of each directory holds the
-        // permits, not the last, so that a slow sync does not stop the peers.
-        let permits = (!self.permits.is_empty()).then(|| Arc::new(std::mem::take(&mut self.permits)));
-        let (mut runs, mut last_dir) = (writes.runs, None);
-        runs.sort_by_key(|run| run.dir);
-        for run in runs {
+    /// Hands all of `writes` to the WAL.
+    fn write(&mut self, writes: &mut WalWrites) {
+        // The first run of each directory holds the permits, not the last, so that a slow sync does not stop
+        // the peers.
+        let are_held = !self.permits.is_empty() && !writes.runs.is_empty();
+        let permits = are_held.then(|| Arc::<[_]>::from_iter(self.permits.drain(..)));
+        self.permits.clear();
+        let mut last_dir = None;
+        writes.runs.sort_by_key(|run| run.dir);
+        for run in writes.runs.drain(..) {
             let (shards, fatal) = (self.context.shards.clone(), self.context.dirs.get(run.dir).fatal.clone());
             let permits = (last_dir.replace(run.dir) != Some(run.dir)).then(|| permits.clone());
             let (positions, durability) = (run.positions, run.durability);
@@ -250,7 +206,7 @@ impl Shard {
                     .shards
                     .send(shard_of, ShardMessage::Stored { positions: positions.clone(), durability });
             }
-            self.context.dirs.get(run.dir).append(run.records, wal_durability, move |result| {
+            self.context.dirs.append_entries(run.dir, run.records, wal_durability, move |result| {
                 drop(permits);
                 match result {
                     Ok(()) => shards.send_during(
@@ -262,7 +218,7 @@ impl Shard {
                 }
             });
         }
-        for (dir, positions) in writes.syncs {
+        for (dir, positions) in std::mem::take(&mut writes.syncs) {
             self.sync(self.context.dirs.get(dir), positions);
         }
     }
@@ -272,7 +228,7 @@ impl Shard {
     }
 
     /// Syncs everything handed to the WAL so far, with one sync for all groups that need it.
-    fn sync(&self, dir: &LogDir, positions: Vec<(GroupId, Index, Term)>) {
+    fn sync(&self, dir: &LogDir, positions: Positions) {
         let Some(&(shard_of, ..)) = positions.first() else {
             return impossible!("no group has asked for this sync");
         };
@@ -286,7 +242,7 @@ impl Shard {
     }
 
     /// The commit path: every committed entry of every group passes through here once, in order.
-    fn apply_all(&mut self, group: GroupId, entries: Vec<Entry<Command>>) {
+    fn apply_all(&mut self, group: GroupId, entries: &[Entry<Command>]) {
         if entries.is_empty() {
             return;
         }
@@ -391,7 +347,7 @@ impl Shard {
         let Some(last) = entries.last().map(|entry| entry.index) else {
             return impossible!("a read of group {group} has succeeded without entries");
         };
-        self.apply_all(group, entries);
+        self.apply_all(group, &entries);
         if last < through {
             self.read_committed(group, CommittedRange { from: last.next(), through });
         } else {
@@ -581,12 +537,7 @@ impl Shard {
     }
 }
 
-fn on_append_error(
-    shards: &Shards,
-    fatal: &Fatal,
-    positions: Vec<(GroupId, Index, Term)>,
-    error: &helix_wal::AppendError,
-) {
+fn on_append_error(shards: &Shards, fatal: &Fatal, positions: Positions, error: &helix_wal::AppendError) {
     match error {
         helix_wal::AppendError::DiskFull | helix_wal::AppendError::Invalid { .. } => {
             // The log itself is intact. The leaders among these groups step down, and their entries leave the

@@ -36,7 +36,7 @@ pub(crate) async fn run(tier: Arc<Tier>, shards: Shards, repairs: Repairs) {
         upload_bytes: Budget::new(config.tier_memory_bytes()),
         throttle: (Instant::now(), 0).into(),
         checks: Budget::new(8),
-        threads: Budget::new(shards.count().max(2)),
+        threads: Budget::new(shards.cores().max(2)),
         log: Default::default(),
         shards,
         repairs,

@@ -4,12 +4,13 @@
 use std::future::Future;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use helix_server::cli::{self, Command};
-use helix_server::env::Env;
+use helix_server::env::{Env, Platform};
 use helix_server::levels::{Level, SupportedLevels};
 use helix_server::ops::admin_socket::ADMIN_SOCKET;
 use helix_server::{node, watch};
@@ -21,6 +22,7 @@ use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::runtime::{Builder, Runtime};
 
 use super::http::get;
 use super::requests::{encoded, framed};
@@ -48,6 +50,24 @@ impl Node {
 
     /// The same with a release that supports feature levels up to `newest`.
     pub(crate) fn of_release(newest: Level, directory: &Path, addresses: [&str; 2], more: &[&str]) -> Self {
+        let runtime = Builder::new_multi_thread().enable_all().build().unwrap();
+        Self::within((runtime, Env::real()), newest, directory, addresses, more)
+    }
+
+    /// Starts a single node with one worker on another platform.
+    pub(crate) fn on(platform: impl Platform, directory: &Path) -> Self {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let (env, [kafka, http]) = (Env::on(Arc::new(platform)), [free_address(), free_address()]);
+        Self::within((runtime, env), Level::NEWEST, directory, [&kafka, &http], &[])
+    }
+
+    fn within(
+        (runtime, env): (Runtime, Env),
+        newest: Level,
+        directory: &Path,
+        addresses: [&str; 2],
+        more: &[&str],
+    ) -> Self {
         until_unlocked(directory);
         let [kafka, http] = addresses;
         let mut arguments =
@@ -60,8 +80,8 @@ impl Node {
         let Command::Run(mut config) = cli::parse(arguments).unwrap() else { unreachable!() };
         config.levels = SupportedLevels::up_to(newest);
         let (stop, stopped) = watch::channel(false);
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-        let running = thread::spawn(move || runtime.block_on(node::run(Env::real(), *config, stopped)));
+        let run = async { node::run(env.with_event_loop(|| ()).unwrap(), *config, stopped).await };
+        let running = thread::spawn(move || runtime.block_on(run));
         let admin = directory.join(ADMIN_SOCKET);
         Self { kafka: kafka.to_owned(), http: http.to_owned(), admin, stop, running, directory: None }
     }

@@ -1,6 +1,6 @@
 //! The writer owns the active segment.
 //!
-//! It is a state machine without a thread of its own. Each [`Writer::turn`] takes all queued commands,
+//! It is a state machine without a thread of its own. Each [`Writer::turn`] has all queued commands,
 //! assigns LSNs and positions to the records, and writes them with as few vectored writes as segments and
 //! size limits allow. Everything queued during a turn is written in the next one: this is the group commit.
 
@@ -9,7 +9,9 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
+use smallvec::SmallVec;
 
 use crate::disk::is_out_of_space;
 use crate::entry_index::{FirstLive, SegmentContents, SegmentEntry};
@@ -27,6 +29,7 @@ use crate::record::{Durability, Record, RecordKind};
 use crate::shared::{AppendUnit, Completion, FullSegment, HousekeeperJob, WalShared, WriterCommand};
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 use crate::write::large_write::{self, LargeWrite, Place};
+use crate::write::quick;
 use crate::write::tail::{self, LogTail, TailState};
 use crate::write::throttle::Throttle;
 
@@ -114,6 +117,8 @@ pub(crate) struct Writer {
     marked: bool,
     /// No new segment could be created in this turn.
     full: bool,
+    /// The commands of this turn.
+    commands: VecDeque<WriterCommand>,
     batch: WriteBatch,
     /// A record that is written in pieces.
     large: Option<LargeWrite>,
@@ -129,10 +134,10 @@ pub(crate) struct Writer {
 }
 
 /// Runs the writer until the log is closed.
-pub(crate) fn run(mut writer: Writer) {
-    writer.has_thread = true;
-    while let Some(commands) = writer.next_commands() {
-        writer.turn(commands);
+pub(crate) fn run(shared: &WalShared, writer: &Mutex<Writer>) {
+    writer.lock().has_thread = true;
+    while shared.wait_for_commands() {
+        while writer.lock().step() {}
     }
 }
 
@@ -152,6 +157,7 @@ impl Writer {
             previous,
             marked: false,
             full: false,
+            commands: VecDeque::new(),
             batch: WriteBatch::default(),
             large: None,
             resumed: VecDeque::new(),
@@ -163,22 +169,40 @@ impl Writer {
 
     /// Runs one turn if commands are queued.
     pub(crate) fn step(&mut self) -> bool {
-        let commands = self.shared.take_commands();
-        let any = !commands.is_empty() || self.large.is_some();
+        self.shared.take_commands_if(&mut self.commands, |_| true);
+        let any = !self.commands.is_empty() || self.large.is_some();
         if any {
-            self.turn(commands);
+            self.turn();
         }
         any
     }
 
-    /// Waits for commands, unless a large record is being written.
-    fn next_commands(&self) -> Option<VecDeque<WriterCommand>> {
-        if self.large.is_some() { Some(self.shared.take_commands()) } else { self.shared.wait_commands() }
+    /// Runs one turn if commands are queued that need nothing but a write to the page cache.
+    pub(crate) fn step_if_quick(&mut self) -> bool {
+        let Some(active) = self.active.as_ref().filter(|_| self.large.is_none()) else { return false };
+        let WalShared { options, stats, .. } = &*self.shared;
+        let room_bytes = active.bytes_left().saturating_sub(active.footer_bytes);
+        let unthrottled_bytes = options.throttle_bytes.saturating_sub(stats.unsynced_bytes.get());
+        self.shared.take_commands_if(&mut self.commands, |commands| {
+            quick::are_quick(commands, room_bytes.min(unthrottled_bytes), options.large_record_bytes)
+        });
+        let any = !self.commands.is_empty();
+        if any {
+            self.turn();
+        }
+        any
     }
 
-    fn turn(&mut self, commands: VecDeque<WriterCommand>) {
+    /// Drops the appends that a panic has interrupted, so that nobody waits for them.
+    pub(crate) fn drop_unfinished(&mut self) {
+        self.commands.clear();
+        self.resumed.clear();
+        (self.batch, self.large) = Default::default();
+    }
+
+    fn turn(&mut self) {
         self.full = false;
-        for command in commands {
+        while let Some(command) = self.commands.pop_front() {
             match command {
                 WriterCommand::Append(unit) => {
                     self.shared.stats.queue_units.subtract(1);
@@ -680,15 +704,11 @@ impl Writer {
 
     /// Runs the completions that wait for the page cache and hands the others to the syncer.
     fn complete(&self, batch: &mut WriteBatch, written: Option<&Written>) {
-        let mut now = Vec::new();
-        let mut synced = Vec::new();
-        for unit in batch.finished.drain(..) {
+        for unit in &batch.finished {
             self.shared.stats.append_latency.record(unit.queued_at.elapsed());
-            match unit.durability {
-                Durability::PageCache => now.push(unit.done),
-                Durability::Synced => synced.push(unit.done),
-            }
         }
+        let needs_sync = |unit: &mut FinishedUnit| unit.durability == Durability::Synced;
+        let synced = Vec::from_iter(batch.finished.extract_if(.., needs_sync).map(|unit| unit.done));
         self.shared.stats.appends_synced.add(synced.len() as u64);
         match written {
             Some(written) => {
@@ -697,7 +717,7 @@ impl Writer {
             }
             None => synced.into_iter().for_each(|done| self.shared.when_synced(done)),
         }
-        for done in now {
+        for FinishedUnit { done, .. } in batch.finished.drain(..) {
             match self.shared.failure() {
                 // A sync has failed: data in the page cache can no longer be relied on.
                 Some(error) => done(Err(AppendError::Failed(error.clone()))),
@@ -741,9 +761,9 @@ fn footer_share(header: &FrameHeader) -> u64 {
 /// Writes a batch with one vectored write. The padding of a frame and the header of the next one form one
 /// slice. Each payload chunk is a slice of its own and is never copied.
 fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec<u8>) -> io::Result<()> {
-    const PADDING: [u8; 8] = [0; 8];
+    static ZEROS: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
     scratch.clear();
-    let mut cuts = Vec::with_capacity(batch.frames.len() + 1);
+    let mut cuts = SmallVec::<[_; 16]>::with_capacity(batch.frames.len() + 1);
     let mut position = batch.position;
     if let Some(header) = active.header.take() {
         position = 0;
@@ -755,10 +775,10 @@ fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec
         let unpadded = FRAME_HEADER_BYTES as u64 + u64::from(frame.header.payload_len);
         let padding = usize::try_from(frame.header.frame_bytes() - unpadded).unwrap_or(0);
         let padding = if frame.only_header { 0 } else { padding };
-        scratch.extend(&PADDING[..padding]);
+        scratch.extend(&ZEROS[..padding]);
     }
     cuts.push(scratch.len());
-    let mut slices = Vec::with_capacity(2 * cuts.len());
+    let mut slices = SmallVec::<[_; 32]>::with_capacity(2 * cuts.len());
     let mut from = 0;
     for (at, cut) in cuts.iter().enumerate() {
         if from < *cut {
@@ -768,10 +788,9 @@ fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec
         let chunks = batch.frames.get(at).into_iter().flat_map(|frame| frame.payload.chunks());
         slices.extend(chunks.map(|chunk| IoSlice::new(chunk)));
     }
-    let zeros = [0; BLOCK_BYTES as usize];
     let end = batch.position + batch.bytes;
     let room_end = active.reserved.map_or(active.capacity, |place| place.payload_at());
-    slices.push(IoSlice::new(&zeros[..zeros_after(position, end, room_end)]));
+    slices.push(IoSlice::new(&ZEROS[..zeros_after(position, end, room_end)]));
     active.segment.file.write_vectored_at(&slices, position)
 }
 

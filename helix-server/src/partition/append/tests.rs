@@ -173,7 +173,7 @@ async fn an_entry_has_no_more_offsets_than_its_field_can_count() {
         next_offset: 10,
         max_timestamp_ms: -1,
         hasher: crc32fast::Hasher::new(),
-        chunks: Vec::new(),
+        chunks: SmallVec::new(),
         waiting: Vec::new(),
         batches: 0,
     };

@@ -66,7 +66,7 @@ impl CompactionParts {
 
     /// How many passes may run side by side. They share the memory for keys.
     pub(super) fn max_passes(&self) -> usize {
-        self.shards.count().div_ceil(2).min(MAX_PASSES)
+        self.shards.cores().div_ceil(2).min(MAX_PASSES)
     }
 
     /// Lends `state` to a blocking thread for one step. After an error it is dropped there, with its files.

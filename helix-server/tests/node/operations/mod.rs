@@ -5,5 +5,6 @@ mod cluster;
 mod consumers;
 mod directories;
 mod disks;
+mod hung_write;
 mod listeners;
 mod network;
