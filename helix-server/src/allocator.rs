@@ -21,6 +21,10 @@ const IDLE_CHECKS: u32 = 40;
 const WORK_PER_CHECK: Duration = Duration::from_millis(3);
 /// What a process may keep with a budget of 512 MiB.
 const HUGE_PAGES_FROM_BYTES: usize = 400 << 20;
+/// In a larger process, huge pages would hold more than 100 MB of unused memory.
+const HUGE_PAGES_UP_TO_BYTES: usize = 256 << 20;
+/// How long the allocator keeps unused memory: by its default, and in huge pages.
+const PURGE_DELAY: Duration = Duration::from_secs(1);
 const LONG_PURGE_DELAY: Duration = Duration::from_secs(60);
 
 /// How often the process has become idle.
@@ -38,13 +42,10 @@ fn allow_huge_pages(are_allowed: bool) {
 
 /// From now on, returns unused memory to the system whenever the process is idle or has more than `kept_bytes`.
 ///
-/// Otherwise the allocator keeps it: for a second, or with a large budget for a minute and in huge pages. The
-/// buffer of a request would else consist of pages that the kernel has to provide again.
+/// Otherwise the allocator keeps it: for a second, or in a small process with a large budget for a minute
+/// and in huge pages. The buffer of a request would else consist of pages that the kernel has to provide again.
 pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
     let has_room = kept_bytes >= HUGE_PAGES_FROM_BYTES;
-    if has_room {
-        keep_unused_memory_for(LONG_PURGE_DELAY);
-    }
     let watch = move || {
         let (mut activity, mut has_huge_pages) = (Activity::default(), false);
         loop {
@@ -55,9 +56,9 @@ pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
                 IDLE_TIMES.fetch_add(1, Ordering::Relaxed);
             }
             // The kernel would fill returned memory again, to make huge pages of it.
-            let wants_huge_pages = has_room && bytes <= kept_bytes && activity.is_working();
+            let wants_huge_pages = has_room && bytes <= HUGE_PAGES_UP_TO_BYTES && activity.is_working();
             if std::mem::replace(&mut has_huge_pages, wants_huge_pages) != wants_huge_pages {
-                allow_huge_pages(wants_huge_pages);
+                switch_huge_pages(wants_huge_pages);
             }
             if bytes > kept_bytes {
                 return_unused_memory();
@@ -70,6 +71,15 @@ pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
         }
     };
     std::thread::Builder::new().name("helix-memory".into()).spawn(watch).map(drop)
+}
+
+fn switch_huge_pages(are_wanted: bool) {
+    allow_huge_pages(are_wanted);
+    keep_unused_memory_for(if are_wanted { LONG_PURGE_DELAY } else { PURGE_DELAY });
+    if !are_wanted {
+        // The allocator has planned its next purge with the long delay.
+        return_unused_memory();
+    }
 }
 
 fn process_cpu_time() -> Duration {
@@ -123,9 +133,9 @@ fn return_unused_memory() {
 #[allow(unsafe_code)] // The allocator is written in C.
 fn keep_unused_memory_for(delay: Duration) {
     /// `mi_option_purge_delay`, which the bindings lack.
-    const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
+    const OPTION: libmimalloc_sys::mi_option_t = 15;
     // SAFETY: The call stores a number. Other threads see the earlier delay or this one.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, delay.as_millis() as std::ffi::c_long) };
+    unsafe { libmimalloc_sys::mi_option_set(OPTION, delay.as_millis() as std::ffi::c_long) };
 }
 
 #[test]
