@@ -13,24 +13,26 @@ use rustix::time::{ClockId, clock_gettime};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval while the process is too large and its size changes.
+/// The interval while the size changes, and the process is too large or grows by huge pages.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 /// A process whose size has not changed in this many checks is idle, unless it has worked.
 const IDLE_CHECKS: u32 = 40;
 /// The CPU time between two checks that counts as work.
 const WORK_PER_CHECK: Duration = Duration::from_millis(3);
-/// What a process may keep with a budget of 512 MiB.
-const HUGE_PAGES_FROM_BYTES: usize = 400 << 20;
-/// In a larger process, huge pages would hold more than 100 MB of unused memory.
-const HUGE_PAGES_UP_TO_BYTES: usize = 256 << 20;
-/// How long the allocator keeps unused memory: by its default, and in huge pages.
+/// What a process may keep with a budget of 512 MiB. With less, it is always [`Thrift::Usual`].
+const AMPLE_BYTES: usize = 400 << 20;
+/// Huge pages also hold the parts of buffers that are never written. A process has 50 MiB without them, so
+/// they add less than 100 MB to one of this size.
+const HUGE_PAGES_UP_TO_BYTES: usize = 144 << 20;
+const LONG_PURGE_DELAY_UP_TO_BYTES: usize = 256 << 20;
+/// How long the allocator keeps unused memory: by its default, and while there is room.
 const PURGE_DELAY: Duration = Duration::from_secs(1);
 const LONG_PURGE_DELAY: Duration = Duration::from_secs(60);
 
 /// How often the process has become idle.
 static IDLE_TIMES: AtomicU32 = AtomicU32::new(0);
 
-/// Huge pages hold up to 100 MB of unused memory. They are off until [`watch`] knows the budget.
+/// Huge pages hold unused memory. They are off until [`watch`] knows the budget.
 pub(crate) fn avoid_huge_pages() {
     allow_huge_pages(false);
 }
@@ -42,12 +44,12 @@ fn allow_huge_pages(are_allowed: bool) {
 
 /// From now on, returns unused memory to the system whenever the process is idle or has more than `kept_bytes`.
 ///
-/// Otherwise the allocator keeps it: for a second, or in a small process with a large budget for a minute
-/// and in huge pages. The buffer of a request would else consist of pages that the kernel has to provide again.
+/// Otherwise the allocator keeps it for a while. The buffer of a request would else consist of pages that the
+/// kernel has to provide again.
 pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
-    let has_room = kept_bytes >= HUGE_PAGES_FROM_BYTES;
+    let has_room = kept_bytes >= AMPLE_BYTES;
     let watch = move || {
-        let (mut activity, mut has_huge_pages) = (Activity::default(), false);
+        let (mut activity, mut thrift) = (Activity::default(), Thrift::Usual);
         loop {
             let (bytes, was_idle) = (resident_bytes().unwrap_or(0) as usize, activity.is_idle());
             let has_changed =
@@ -55,30 +57,50 @@ pub(crate) fn watch(kept_bytes: usize) -> io::Result<()> {
             if activity.is_idle() && !was_idle {
                 IDLE_TIMES.fetch_add(1, Ordering::Relaxed);
             }
-            // The kernel would fill returned memory again, to make huge pages of it.
-            let wants_huge_pages = has_room && bytes <= HUGE_PAGES_UP_TO_BYTES && activity.is_working();
-            if std::mem::replace(&mut has_huge_pages, wants_huge_pages) != wants_huge_pages {
-                switch_huge_pages(wants_huge_pages);
+            let wanted = if has_room && activity.is_working() { Thrift::at(bytes) } else { Thrift::Usual };
+            if std::mem::replace(&mut thrift, wanted) != wanted {
+                wanted.apply();
             }
             if bytes > kept_bytes {
                 return_unused_memory();
             }
-            std::thread::sleep(if bytes > kept_bytes && has_changed {
-                BUSY_INTERVAL
-            } else {
-                CHECK_INTERVAL
-            });
+            let is_busy = has_changed && (bytes > kept_bytes || thrift == Thrift::HugePages);
+            std::thread::sleep(if is_busy { BUSY_INTERVAL } else { CHECK_INTERVAL });
         }
     };
     std::thread::Builder::new().name("helix-memory".into()).spawn(watch).map(drop)
 }
 
-fn switch_huge_pages(are_wanted: bool) {
-    allow_huge_pages(are_wanted);
-    keep_unused_memory_for(if are_wanted { LONG_PURGE_DELAY } else { PURGE_DELAY });
-    if !are_wanted {
-        // The allocator has planned its next purge with the long delay.
-        return_unused_memory();
+/// How much memory the process spends to save page faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Thrift {
+    /// New memory comes in huge pages, and unused memory stays long.
+    HugePages,
+    /// Unused memory stays long.
+    LongPurgeDelay,
+    /// Also for an idle process: the kernel would fill returned memory again, to make huge pages of it.
+    Usual,
+}
+
+impl Thrift {
+    /// For a working process of this size with an ample budget.
+    const fn at(bytes: usize) -> Self {
+        if bytes <= HUGE_PAGES_UP_TO_BYTES {
+            Self::HugePages
+        } else if bytes <= LONG_PURGE_DELAY_UP_TO_BYTES {
+            Self::LongPurgeDelay
+        } else {
+            Self::Usual
+        }
+    }
+
+    fn apply(self) {
+        allow_huge_pages(self == Self::HugePages);
+        keep_unused_memory_for(if self == Self::Usual { PURGE_DELAY } else { LONG_PURGE_DELAY });
+        if self == Self::Usual {
+            // The allocator has planned its next purge with the long delay.
+            return_unused_memory();
+        }
     }
 }
 
@@ -150,4 +172,10 @@ fn a_process_is_idle_once_it_neither_works_nor_changes_its_size() {
     assert_eq!(run(0, WORK_PER_CHECK), (true, false), "a steady load");
     assert_eq!(run(1, WORK_PER_CHECK / 2), (false, false));
     assert_eq!(run(0, WORK_PER_CHECK / 2), (false, true));
+}
+
+#[test]
+fn a_growing_process_gives_up_huge_pages_first() {
+    let thrifts = [50, 150, 300].map(|mib| Thrift::at(mib << 20));
+    assert_eq!(thrifts, [Thrift::HugePages, Thrift::LongPurgeDelay, Thrift::Usual]);
 }
