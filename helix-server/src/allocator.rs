@@ -24,7 +24,7 @@ const AMPLE_BYTES: usize = 400 << 20;
 /// Huge pages also hold the parts of buffers that are never written. A process has 50 MiB without them, so
 /// they add less than 100 MB to one of this size.
 const HUGE_PAGES_UP_TO_BYTES: usize = 144 << 20;
-const LONG_PURGE_DELAY_UP_TO_BYTES: usize = 256 << 20;
+const LONG_PURGE_DELAY_UP_TO_BYTES: usize = 192 << 20;
 /// How long the allocator keeps unused memory: by its default, and while there is room.
 const PURGE_DELAY: Duration = Duration::from_secs(1);
 const LONG_PURGE_DELAY: Duration = Duration::from_secs(60);
