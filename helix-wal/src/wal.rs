@@ -164,7 +164,7 @@ impl Wal {
         });
     }
 
-    /// Writes what is queued on this thread, which saves the wake-up of another one. Returns false, and leaves
+    /// Writes the queued records on this thread, which saves a wake-up. Returns false, and leaves
     /// all to [`Wal::wake_writer`], unless that is one short write to the page cache. A failing disk can block
     /// even such a write.
     #[must_use]
@@ -176,7 +176,7 @@ impl Wal {
         })
     }
 
-    /// Has the writer's thread write what is queued, if anything is.
+    /// Wakes the writer's thread if records are queued.
     pub fn wake_writer(&self) {
         self.shared().wake_writer();
     }

@@ -59,7 +59,7 @@ pub(crate) struct LogDir {
     pub(crate) pending: Arc<Mutex<Pending>>,
 }
 
-/// Writes what is queued in the WAL.
+/// The step writes the WAL's queued records.
 impl Step for LogDir {
     fn run(self: Arc<Self>) {
         if !self.wal.write_queued() {
