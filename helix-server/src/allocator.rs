@@ -42,7 +42,7 @@ fn allow_huge_pages(are_allowed: bool) {
     let _ = rustix::thread::disable_transparent_huge_pages(!are_allowed);
 }
 
-/// From now on, returns unused memory to the system whenever the process is idle or has more than `kept_bytes`.
+/// From now on, returns unused memory to the system when the process is idle or has more than `kept_bytes`.
 ///
 /// Otherwise the allocator keeps it for a while. The buffer of a request would else consist of pages that the
 /// kernel has to provide again.

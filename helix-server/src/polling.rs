@@ -22,7 +22,7 @@ pub(crate) async fn timeout_once_pending<T>(
     }
 }
 
-/// Polls `rare` only after its own wake-ups, and not whenever its task has a turn. For signals such as a stop.
+/// Polls `rare` only after its own wake-ups, and not in each turn of its task. For signals such as a stop.
 pub(crate) async fn when_woken<T>(rare: impl Future<Output = T>) -> T {
     let flag = Arc::new(Flag { is_woken: AtomicBool::new(true), task: AtomicWaker::new() });
     let (mut rare, waker) = (pin!(rare), Waker::from(Arc::clone(&flag)));

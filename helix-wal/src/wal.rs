@@ -134,8 +134,8 @@ impl Wal {
 
     /// Queues records of any groups, in order, as one unit. Never blocks, and the queue has no limit: the
     /// caller must bound what is in flight. `done` runs on a thread of the log, or within
-    /// [`Wal::write_queued`], once all records are as durable as requested. After an error, the first ones may
-    /// be stored nevertheless.
+    /// [`Wal::write_queued`], once all records are as durable as requested. After an error, the first ones
+    /// may be stored nevertheless.
     pub fn append(
         &self,
         records: Vec<Record>,
@@ -165,8 +165,8 @@ impl Wal {
     }
 
     /// Writes the queued records on this thread, which saves a wake-up. Returns false, and leaves
-    /// all to [`Wal::wake_writer`], unless that is one short write to the page cache. A failing disk can block
-    /// even such a write.
+    /// all to [`Wal::wake_writer`], unless that is one short write to the page cache. A failing disk can
+    /// block even such a write.
     #[must_use]
     pub fn write_queued(&self) -> bool {
         let Some(mut writer) = self.handle.writer.try_lock() else { return false };

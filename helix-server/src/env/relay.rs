@@ -82,7 +82,7 @@ pub(crate) async fn leave_event_loop() {
     }
 }
 
-/// A guard that holds back the tasks that this thread leaves to tokio. Another thread would otherwise take the
+/// A guard that holds back the tasks that this thread leaves to tokio. Another thread would else take the
 /// first of many messages alone, and spend a round and a system call on it. Never hold it across an `await`.
 pub(crate) struct Gathering(PhantomData<*const ()>);
 

@@ -391,7 +391,7 @@ impl Shards {
         (Self { cores: senders.len(), mailboxes: senders.into() }, receivers)
     }
 
-    /// Creates a mailbox for every second core. Shards need less than half of the CPU time, and a request costs
+    /// Creates a mailbox for every second core. Shards need under half of the CPU time, and a request costs
     /// a round in each shard that has one of its partitions.
     pub(crate) fn for_cores(cores: usize) -> (Self, Mailboxes) {
         let (shards, mailboxes) = Self::new(cores.div_ceil(2));

@@ -36,7 +36,7 @@ impl Extent {
         Arc::new(Self { position, end, frames: frames.to_vec(), contents: OnceLock::new() })
     }
 
-    /// The header and the payload of the frame at this position, if both checksums are known to be right. This
+    /// The header and payload of the frame at this position, if both checksums are known to be right. This
     /// doesn't look at the bytes, which have left the processor's cache since they were verified.
     pub(crate) fn verified_frame(&self, position: u64) -> Option<(FrameHeader, Bytes)> {
         let Contents { bytes, verified } = self.contents.get()?;
