@@ -22,7 +22,7 @@
   {{- else if not .image.repository }}
     {{- fail "Set image.repository to where you have pushed the image of Helix." }}
   {{- else if regexMatch "[:@][^/]*$" .image.repository }}
-    {{- fail "Move the tag from image.repository to image.tag. A digest follows the tag, as in 0.3.0@sha256:..." }}
+    {{- fail "Move the tag from image.repository to image.tag. A digest follows the tag, as in 0.4.0@sha256:..." }}
   {{- else if eq (int .nodes) 2 }}
     {{- fail "Two nodes survive no more failures than one: set nodes to 1, or to 3 or more." }}
   {{- else if and .logins.secret (not (and .tls.secret .tls.peerSecret)) }}
