@@ -30,6 +30,7 @@ pub mod report;
 pub mod schedule;
 mod shares;
 pub mod small_disk;
+mod subscriber;
 pub mod tail;
 pub mod timeline;
 pub mod transactions;

@@ -16,6 +16,7 @@ use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use super::shared::{
     Commits, GROUPS, GroupsState, HEARTBEAT, MemberKind, REBALANCE_TIMEOUT, SESSION_TIMEOUT, Stage,
 };
+use crate::chaos::subscriber::Subscriber;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -134,7 +135,7 @@ impl Context {
 }
 
 impl Member {
-    fn join(&mut self) -> Result<BaseConsumer<Context>, KafkaError> {
+    fn join(&mut self) -> Result<Subscriber<Context>, KafkaError> {
         let shape = GROUPS[self.group];
         let (strategy, is_static, commits) = match shape.kind {
             MemberKind::Librdkafka { strategy, is_static, commits } => (strategy, is_static, commits),
@@ -169,10 +170,10 @@ impl Member {
             Context { shared: Arc::clone(&self.shared), group: self.group, commits, read: Mutex::default() };
         let consumer: BaseConsumer<Context> = config.create_with_context(context)?;
         consumer.subscribe(&[shape.topic])?;
-        Ok(consumer)
+        Ok(Subscriber::new(consumer))
     }
 
-    fn run(mut self, first: BaseConsumer<Context>) {
+    fn run(mut self, first: Subscriber<Context>) {
         let mut consumer = first;
         let migrates =
             self.shared.migrates && matches!(GROUPS[self.group].kind, MemberKind::Migrating { .. });

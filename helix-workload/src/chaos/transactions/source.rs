@@ -12,6 +12,7 @@ use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 
 use super::shared::{Failure, STEP_TIMEOUT};
 use super::topics::{self, INPUT_PARTITIONS, INPUTS};
+use crate::chaos::subscriber::Subscriber;
 use crate::client::{ClusterClient, REQUEST_TIMEOUT, reader_config};
 use crate::cluster::DEADLINE;
 use crate::wait;
@@ -64,7 +65,7 @@ impl ConsumerContext for Context {
 }
 
 pub(super) struct Source {
-    consumer: BaseConsumer<Context>,
+    consumer: Subscriber<Context>,
     topic: &'static str,
     /// The first error since the last input.
     failed: Option<(Instant, KafkaError)>,
@@ -105,7 +106,7 @@ impl Source {
 
     fn new(bootstrap: &str, topic: &'static str) -> KafkaResult<Self> {
         let consumer = config(bootstrap, topic).create_with_context(Context::default())?;
-        Ok(Self { consumer, topic, failed: None })
+        Ok(Self { consumer: Subscriber::new(consumer), topic, failed: None })
     }
 
     /// The next inputs, if there are any.
