@@ -40,6 +40,17 @@ impl Tier {
         }
     }
 
+    /// A recovery finds no segment without its description. So a leader counts one only once it has described
+    /// or trimmed it.
+    fn tiered_end(&self, view: &PartitionView) -> Option<i64> {
+        let described_end = view.tier_status().described.end;
+        let end = match view.leadership().serving && self.describes() {
+            true => described_end.max(trimmed_end(self.dirs.wal(view), view)),
+            false => i64::MAX,
+        };
+        view.segments().up_to(end).next_back().map(|it| it.end)
+    }
+
     /// Of those replicas that are tiered, or have segments.
     pub(crate) fn reports(&self, groups: &BTreeSet<GroupId>) -> Vec<(GroupId, TierReport)> {
         let mut reports = Vec::new();
@@ -47,8 +58,7 @@ impl Tier {
             let wanted = topic.partitions.iter().filter(|it| groups.contains(&it.group));
             for view in wanted.filter_map(|it| self.partitions.get(it.group)) {
                 let config = Tiering::of(&topic.configs, &self.config.get());
-                let tiered_end = view.segments().last().map(|it| it.end);
-                if config.is_some() || tiered_end.is_some() {
+                if config.is_some() || view.segments().last().is_some() {
                     let remote_bytes = view.segments().bytes_up_to(i64::MAX);
                     let paused = config.filter(|it| it.is_paused).map(|_| "remote.log.copy.disable is true");
                     let (local_start, idle) = (
@@ -59,7 +69,7 @@ impl Tier {
                         view.group,
                         TierReport {
                             local_start,
-                            tiered_end,
+                            tiered_end: self.tiered_end(&view),
                             remote_bytes,
                             idle,
                             tier_error: self.error(&view).or_else(|| self.health().stores.fault.clone()),

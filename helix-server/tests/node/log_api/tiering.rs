@@ -101,6 +101,25 @@ async fn a_topic_keeps_its_records_when_it_gets_a_store_later() {
 }
 
 #[tokio::test]
+async fn the_tiered_end_counts_only_what_a_recovery_would_find() {
+    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (cluster, _) = start(Level::NEWEST, &data, &format!("file://{}", folder.path().display())).await;
+    let own = until("the cluster's folder", async || std::fs::read_dir(&folder).ok()?.next()?.ok()).await;
+    let obstacle = own.path().join("descriptions");
+    std::fs::write(&obstacle, "").unwrap();
+    cluster.run(TIERED).ok();
+    cluster.run_with("produce topic", "a\n").ok();
+    let uploaded = until("the upload", async || {
+        let tiering = cluster.run("topics describe topic --json").json()[0]["tiering"][0].take();
+        (tiering["remote_bytes"].as_u64()? > 0).then_some(tiering)
+    })
+    .await;
+    assert_eq!(uploaded["tiered_end"], Value::Null);
+    std::fs::remove_file(obstacle).unwrap();
+    until_described(&cluster, "tiering", "\"tiered_end\":1").await;
+}
+
+#[tokio::test]
 async fn times_are_found_in_the_store_and_retention_takes_only_old_segments() {
     let (url, _folder) = store();
     let (cluster, mut connection, _data) = tiered(&url).await;
