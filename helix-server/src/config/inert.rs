@@ -58,7 +58,7 @@ pub(super) fn of_others(name: &str) -> Option<&'static str> {
 /// The properties of Apache Kafka 3.9 to 4.4.
 pub(super) static INERT: &[InertGroup] = &[
     InertGroup {
-        why: "Helix runs as many threads as the machine has cores (`helix.shards`)",
+        why: "Helix chooses its threads by the cores of the machine (`helix.shards`)",
         properties: &[
             alterable("background.threads", Int),
             fixed("group.coordinator.background.threads", Int),
@@ -199,7 +199,7 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "Helix refuses a batch that is larger than 128 MiB when decompressed",
+        why: "Helix has fixed limits for the decompressed size of a batch",
         properties: &[fixed("max.decompressed.message.bytes", Int)],
     },
     InertGroup {

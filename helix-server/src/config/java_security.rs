@@ -35,12 +35,11 @@ impl Protection<'_> {
         let is_named = |name: &str| listener.is_some_and(|listener| listener.eq_ignore_ascii_case(name));
         let is_secured = |one: &ListenerConfig| one.protocol.has_login() || one.protocol.has_tls();
         let secured: Vec<_> = self.listeners.iter().filter(|one| is_secured(one)).collect();
-        if secured.is_empty() {
+        let is_peer_protocol = given.name == "security.inter.broker.protocol";
+        if secured.is_empty() && !(is_peer_protocol && self.has_open_peers) {
             return None;
         }
-        if given.name == "security.inter.broker.protocol"
-            || self.controllers.iter().any(|name| is_named(name))
-        {
+        if is_peer_protocol || self.controllers.iter().any(|name| is_named(name)) {
             let why = "helix.peer.security protects the connections between nodes";
             return Some(if self.has_open_peers { refused(OPEN_PEERS) } else { ignored(why) });
         }

@@ -49,6 +49,15 @@ fn defaults_lie_within_their_ranges() {
 }
 
 #[test]
+fn a_wish_for_tls_between_brokers_is_told_the_property_for_it() {
+    let message = refusal(&[
+        (Source::Flag, "peers", "1@a:1,2@b:1,3@c:1"),
+        (Source::Set, "security.inter.broker.protocol", "SSL"),
+    ]);
+    assert!(message.contains("set helix.peer.security=tls"), "{message}");
+}
+
+#[test]
 fn names_are_unique() {
     let mut names: Vec<_> = PROPERTIES
         .iter()

@@ -33,7 +33,7 @@ impl DemoteArgs {
         let conditions = moving::conditions(cluster, id).await?;
         let text = if self.cancel {
             cluster.change_node(id, NodeAction::CancelDemotion).await?;
-            "may lead again; `helix-server cluster elect-leaders` gives it its share at once"
+            "may lead again; after a few seconds, `helix-server cluster elect-leaders` can give it its share"
         } else {
             let others =
                 conditions.iter().filter(|it| it.is(Condition::Demoted) && it.node.get() != id).count();

@@ -59,10 +59,7 @@ fn decoded(fields: &Fields<'_>, side: Side, encoders: &Encoders, warnings: &mut 
     let name = side.name();
     let (field, json) = fields.get_key_value(&format!("{name}_decoded"))?;
     if !encoders.has(side) {
-        warnings.once(
-            field,
-            format_args!("`{field}` is ignored: an edit of it needs --schema-registry and --{name}-subject"),
-        );
+        warnings.once(field, format_args!("`{field}` is ignored: an edit of it needs --{name}-subject"));
     }
     let message = fields.get(&format!("{name}_message")).and_then(|it| serde_json::from_str(it.get()).ok());
     Some(Decoded { json: json.get().to_owned(), message })
