@@ -151,11 +151,29 @@ async fn a_history_that_lacks_an_object_is_refused_or_ends_before_it() {
     lost.node.end().await;
     fs::remove_file(&store.segments()[1]).unwrap();
     let successor = store.cluster().await;
-    assert_has(successor.run(&attach).failure(), "lacks 1 object from offset 1 on");
+    let refusal = successor.run(&attach).failure();
+    assert_has(&refusal, "lacks 1 object from offset 1 on");
+    assert_has(&refusal, "`--holes end`");
     successor.run(&format!("{attach} --holes end")).ok();
     store.upload(&successor, "clicks", "new").await;
     assert_eq!(words(&successor, "clicks"), "a new");
     assert_has(successor.run(&format!("{attach} --holes end")).ok(), "attached before");
+}
+
+#[tokio::test]
+async fn the_advice_for_a_history_without_its_oldest_object_keeps_the_later_records() {
+    let store = Store::new();
+    let (lost, attach) = (store.cluster().await, format!("tier attach {}", store.url));
+    store.upload(&lost, "clicks", "a b c").await;
+    lost.node.end().await;
+    store.segments()[..2].iter().for_each(|segment| fs::remove_file(segment).unwrap());
+    let successor = store.cluster().await;
+    let refusal = successor.run(&attach).failure();
+    assert_has(&refusal, "`--holes keep`");
+    assert_has(&refusal, "delete-records TOPIC --partition 0 --before 2`");
+    successor.run(&format!("{attach} --holes keep")).ok();
+    successor.run("topics delete-records clicks --partition 0 --before 2").ok();
+    assert_eq!(words(&successor, "clicks"), "c");
 }
 
 #[tokio::test]

@@ -33,7 +33,6 @@ use crate::versioned;
 
 const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
      `helix-server cluster recover`. For a topic that a recovery or a restore has lost, add --cluster with this cluster's id";
-const HOLE: &str = "put them back, or add `--holes end` to attach the records before them";
 const EXPIRED: &str =
     "retention would delete all its records at once: add --config retention.ms=-1, or --allow-expiry";
 const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \
@@ -169,7 +168,7 @@ impl AttachArgs {
         claimant.watch_owners(store, clusters, &self.override_owner).await
     }
 
-    /// Returns, for each topic, the missing objects for which it is refused.
+    /// Returns, for each topic, the missing objects for which it is refused, and what to do.
     async fn look_for_holes(
         &self,
         store: &Store,
@@ -178,7 +177,7 @@ impl AttachArgs {
     ) -> Result<Vec<Option<String>>, String> {
         let (all_holes, mut refusals) = (holes::find(store, found).await?, Vec::new());
         for (it, holes) in found.iter_mut().zip(all_holes) {
-            let (name, text) = (it.topic.name.clone(), holes.text());
+            let (name, text, advice) = (it.topic.name.clone(), holes.text(), holes.advice());
             match (&text, self.holes) {
                 // A topic that was attached before lacks nothing if it reaches the hole.
                 _ if listing.topics.contains_key(&name) => holes.cut(it),
@@ -191,7 +190,7 @@ impl AttachArgs {
                     holes.cut(it);
                 }
             }
-            refusals.push(text.filter(|_| self.holes == AtHole::Refuse));
+            refusals.push(text.filter(|_| self.holes == AtHole::Refuse).map(|it| format!("{it}: {advice}")));
         }
         Ok(refusals)
     }
@@ -206,7 +205,7 @@ impl AttachArgs {
             ));
         }
         if let Some(lacking) = lacking {
-            return Err(format!("{lacking}: {HOLE}"));
+            return Err(lacking);
         }
         if let Some(number) =
             (0..topic.partitions).find(|it| !partitions.contains_key(it) && !self.allow_missing)

@@ -16,6 +16,8 @@ use crate::tier::object::{self, SEGMENTS};
 pub(crate) struct Hole {
     first_name: String,
     count: usize,
+    /// The offset after the first of them, and after those that follow it without a gap.
+    end: i64,
     /// The partition, if it ends before the first of them.
     before: Part,
 }
@@ -27,7 +29,7 @@ pub(crate) struct Holes(BTreeMap<u32, Hole>);
 impl Holes {
     /// Says what is missing, if anything is.
     pub(crate) fn text(&self) -> Option<String> {
-        let (partition, Hole { first_name, count, before }) = self.0.first_key_value()?;
+        let (partition, Hole { first_name, count, before, .. }) = self.0.first_key_value()?;
         let others = match self.0.len() - 1 {
             0 => String::new(),
             more => format!(", and objects of {} are missing too", counted(more, "other partition")),
@@ -37,6 +39,18 @@ impl Holes {
             counted(*count, "object"),
             before.attachment.end()
         ))
+    }
+
+    /// What the user can do. A partition that ends before its oldest object would be empty.
+    pub(crate) fn advice(&self) -> String {
+        let Some((partition, hole)) = self.0.iter().find(|(_, hole)| hole.before.bytes == 0) else {
+            return "put them back, or add `--holes end` to attach the records before them".to_owned();
+        };
+        format!(
+            "put them back, or add `--holes keep`. Consumers of partition {partition} get past its oldest missing \
+             objects after `helix-server topics delete-records TOPIC --partition {partition} --before {}`",
+            hole.end
+        )
     }
 
     /// Lets each partition end before its first missing object.
@@ -75,8 +89,11 @@ async fn of_part(store: &Store, part: &Part) -> Result<Option<Hole>, String> {
         history.segments.iter().map_while(|it| Some(object::name(part.attachment.folder_of(it.end)?, it)));
     let mut missing = names.enumerate().filter(|(_, name)| !stored.contains(name));
     let Some((at, first_name)) = missing.next() else { return Ok(None) };
-    let (count, mut attachment) = (1 + missing.count(), part.attachment.clone());
+    let later = Vec::from_iter(missing.map(|(at, _)| at));
+    let adjacent = later.iter().zip(at + 1..).take_while(|(missing, next)| *missing == next).count();
+    let (count, end) = (1 + later.len(), history.segments[at + adjacent].end);
+    let mut attachment = part.attachment.clone();
     history.segments.truncate(at);
     attachment.cut_at(history.end());
-    Ok(Some(Hole { first_name, count, before: Part::of(part.folder, attachment, &history) }))
+    Ok(Some(Hole { first_name, count, end, before: Part::of(part.folder, attachment, &history) }))
 }
