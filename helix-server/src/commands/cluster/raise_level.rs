@@ -9,7 +9,7 @@ use crate::client::error::{ClientError, check};
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
-use crate::levels::HELIX_VERSION;
+use crate::levels::{HELIX_VERSION, Level};
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -33,7 +33,7 @@ impl RaiseLevelArgs {
         let (name, (now, highest)) = (self.feature.clone(), self.levels(cluster)?);
         let level = self.to.unwrap_or(highest);
         if level == now {
-            return Ok(output.changes(&[Change { name, text: format!("at level {level} already") }])?);
+            return Ok(output.changes(&[Change { name, text: self.already_at(level, highest) }])?);
         }
         self.update(cluster, level, true).await?;
         if self.dry_run {
@@ -47,6 +47,19 @@ impl RaiseLevelArgs {
         ))?;
         self.update(cluster, level, false).await?;
         Ok(output.changes(&[Change { name, text: format!("raised from {now} to {level}") }])?)
+    }
+
+    /// Says that nothing was raised, and names the cause if it is a node of an earlier release.
+    fn already_at(&self, level: i16, highest: i16) -> String {
+        let newest = Level::NEWEST.0.cast_signed();
+        if self.to.is_none() && self.feature == HELIX_VERSION && highest < newest {
+            format!(
+                "at level {level} already, the highest that the node of --bootstrap supports. For level {newest}, \
+                 upgrade all nodes and run this again"
+            )
+        } else {
+            format!("at level {level} already")
+        }
     }
 
     /// The level in force, and the highest one of the connected node.

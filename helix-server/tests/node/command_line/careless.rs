@@ -106,6 +106,8 @@ async fn the_level_is_raised_only_for_real_and_never_lowered() {
     assert_eq!(dry_run.await.out, "helix.version: can be raised from 7 to 8\n");
     assert!(cluster.run("cluster raise-level --to 99").error().contains("not 99"));
     assert_eq!(cluster.run("cluster raise-level").ok(), "helix.version: raised from 7 to 8\n");
-    assert_eq!(cluster.run("cluster raise-level").ok(), "helix.version: at level 8 already\n");
+    assert_eq!(cluster.run("cluster raise-level --to 8").ok(), "helix.version: at level 8 already\n");
+    let advice = format!("For level {}, upgrade all nodes", Level::NEWEST.0);
+    assert!(cluster.run("cluster raise-level").ok().contains(&advice));
     cluster.run("cluster raise-level --to 7").error();
 }
