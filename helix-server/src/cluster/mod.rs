@@ -228,6 +228,13 @@ impl ClusterLink {
         }
     }
 
+    /// Tells a connected node of the others, as on a new connection.
+    pub(crate) fn introduce_others_to(&self, node: NodeId) {
+        if let Some(peers) = &self.peers {
+            peers.introduce_others_to(node);
+        }
+    }
+
     pub(crate) fn own_disk(&self) -> ReplicaId {
         self.me.disk
     }

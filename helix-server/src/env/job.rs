@@ -110,7 +110,7 @@ jobs! {
     FeatureUpgrade = "feature_upgrade", Restarts;
     /// Asks the other nodes about those that this one can't reach.
     ReachabilityCheck = "reachability_check", Restarts;
-    /// Announces this node's leaderships again to nodes that have missed some.
+    /// Announces this node's leaderships, and the other nodes, again to nodes that have missed some.
     LeaderAnnouncements = "leader_announcements", Restarts;
     /// Continues partitions with two replicas whose other disk was replaced.
     ReplicaRecovery = "replica_recovery", Restarts;

@@ -25,6 +25,7 @@ mod force_repair;
 mod foreign_peers;
 mod hand_over;
 mod health;
+mod introductions;
 mod joining;
 mod late_dir;
 mod leader_return;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join;
+
 use super::catching_up::CatchingUp;
 use super::cluster_reconciler::ClusterReconciler;
 use super::engine::Engine;
@@ -9,7 +11,9 @@ use super::leader_return::LeaderReturn;
 use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
-use super::{announcements, arbitration, cut_links, dev, dir_moves, object_deletion, refill, takeover};
+use super::{
+    announcements, arbitration, cut_links, dev, dir_moves, introductions, object_deletion, refill, takeover,
+};
 use crate::api::Services;
 use crate::broker::Broker;
 use crate::broker::via_store::share;
@@ -81,10 +85,11 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
     let arbitrating = (Arc::clone(broker), Arc::clone(&engine.votes_due));
     [
         env.start_restarting_job(Job::ReachabilityCheck, Arc::clone(broker), |broker| async move {
-            futures_util::future::join(super::outages::learn(&broker), cut_links::ask(Arc::clone(&broker)))
-                .await;
+            join(super::outages::learn(&broker), cut_links::ask(Arc::clone(&broker))).await;
         }),
-        env.start_restarting_job(Job::LeaderAnnouncements, Arc::clone(broker), announcements::compare),
+        env.start_restarting_job(Job::LeaderAnnouncements, Arc::clone(broker), |broker| async move {
+            join(announcements::compare(Arc::clone(&broker)), introductions::repeat(&broker)).await;
+        }),
         env.start_restarting_job(Job::ReplicaRecovery, Arc::clone(broker), move |broker| {
             takeover::automatic::run(broker, me)
         }),

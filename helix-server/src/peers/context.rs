@@ -33,6 +33,8 @@ use crate::watch;
 
 /// How long a link lasts whose node neither registers nor runs.
 const STRAY_AFTER: Duration = Duration::from_secs(60);
+/// Until then, a starting node trusts its own list and metadata more than what others say of the same nodes.
+const USUAL_REGISTRATION: Duration = Duration::from_secs(5);
 
 /// A connection that another node has opened.
 struct Accepted {
@@ -217,11 +219,19 @@ impl PeerContext {
     }
 
     pub(super) fn meet(&self, nodes: &[(NodeId, String)]) {
-        for (node, address) in nodes {
-            if *node != self.me().node && !self.roster.has_left(*node) && !self.roster.is_listed(*node) {
+        // A node that can't register may lack the controller: at a new address, or with a reused id.
+        let takes_all = self.is_registration_overdue() && !self.refuses_new_nodes;
+        for (node, address) in nodes.iter().filter(|(node, _)| *node != self.me().node) {
+            if takes_all || !(self.roster.has_left(*node) || self.roster.is_listed(*node)) {
                 self.roster.add(*node, Source::Introduced, address);
             }
         }
+    }
+
+    fn is_registration_overdue(&self) -> bool {
+        let me = self.me();
+        self.roster.incarnation_of(me.replica) != Some(me.incarnation)
+            && self.started.elapsed() > USUAL_REGISTRATION
     }
 
     pub(super) fn admit(&self, hello: &Hello) -> Result<(), Refusal> {

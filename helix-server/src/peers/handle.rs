@@ -184,6 +184,15 @@ impl PeersHandle {
         self.context.follow(nodes, removed);
     }
 
+    /// Tells a connected node of the others, as on a new connection.
+    pub(crate) fn introduce_others_to(&self, node: NodeId) {
+        if let Some(link) = self.context.roster.link_to(node)
+            && let Some(identity) = link.identity()
+        {
+            self.context.introduce_others(&link, &identity);
+        }
+    }
+
     /// The bytes of entries that wait to be sent to the node with this disk.
     pub(crate) fn queued_bytes(&self, replica: ReplicaId) -> usize {
         let status = self.context.roster.route_to(replica).map(|link| link.status());

@@ -1,7 +1,9 @@
 //! Nodes that join, leave or die while something else goes wrong.
 
 use helix_server::ids::NodeId;
-use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use kafka_protocol::messages::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse,
+};
 
 use super::moves::{move_to, settle, stop, throttle};
 use super::*;
@@ -158,6 +160,58 @@ fn a_blank_disk_waits_for_its_own_cluster() {
         world.machines.iter().for_each(|machine| machine.resume());
         settle().await;
         assert_eq!((world.has_members(1), world.witness.verdict()), (Ok(()), None));
+    });
+}
+
+/// Unlike [`World::join`], this never adds the other spares to its `--peers`.
+async fn start_spare(world: &mut World, place: Place) {
+    world.machines[place].is_spare = false;
+    world.machines[place].power_up();
+    world.machines[place].start();
+    settle().await;
+}
+
+/// The active controller, as node 2 knows it.
+async fn controller(world: &World) -> Place {
+    let (node, request) = (world.nodes.connect(1).expect("a running node"), MetadataRequest::default());
+    let response: MetadataResponse = node.ask(ApiKey::Metadata, 8, &request).await.expect("a response");
+    Place::try_from(response.controller_id.0 - 1).expect("a node")
+}
+
+#[test]
+fn a_joining_node_finds_a_controller_that_has_joined_after_it() {
+    block_on(async {
+        let mut world = start(of_fleet(3, 2, Fleet { racks: "aabac", ..Fleet::default() })).await;
+        let is_registered = |world: &World| world.image().unwrap().broker(NodeId(4)).is_some();
+        // Node 4 reaches only node 2, which loses its vote to node 5 in the third rack.
+        for founder in [0, 2] {
+            world.network.cut(founder, 3);
+            world.network.cut(3, founder);
+        }
+        start_spare(&mut world, 3).await;
+        start_spare(&mut world, 4).await;
+        while let leader @ (0 | 2) = controller(&world).await {
+            assert!(!is_registered(&world));
+            world.machines[leader].kill_process();
+            settle().await;
+            world.machines[leader].start();
+            settle().await;
+        }
+        settle().await;
+        assert_eq!((controller(&world).await, is_registered(&world)), (4, true));
+    });
+}
+
+#[test]
+fn a_joining_node_finds_a_controller_that_its_list_has_at_an_old_address() {
+    block_on(async {
+        let mut world = start(of_fleet(3, 2, Fleet::default())).await;
+        let mut founders = world.peers[..3].to_vec();
+        founders[controller(&world).await].address = world.peers[4].address.clone();
+        world.machines[3].only_join(&founders);
+        start_spare(&mut world, 3).await;
+        settle().await;
+        assert!(world.image().unwrap().broker(NodeId(4)).is_some());
     });
 }
 
