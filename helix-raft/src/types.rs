@@ -28,23 +28,28 @@ macro_rules! number {
 
 number!(
     /// One consensus group: one replicated log.
-    GroupId, "g"
+    GroupId,
+    "g"
 );
 number!(
     /// One replica, that is, one disk: a node that lost its disk gets a new id.
-    ReplicaId, "r"
+    ReplicaId,
+    "r"
 );
 number!(
     /// A Raft term.
-    Term, "t"
+    Term,
+    "t"
 );
 number!(
     /// A position in a Raft log. The first entry of a log has index 1.
-    Index, "i"
+    Index,
+    "i"
 );
 number!(
     /// How many times the process of a replica has started. 0 means "not known yet".
-    Incarnation, "n"
+    Incarnation,
+    "n"
 );
 
 impl Term {

@@ -154,10 +154,9 @@ fn return_unused_memory() {
 
 #[allow(unsafe_code)] // The allocator is written in C.
 fn keep_unused_memory_for(delay: Duration) {
-    /// `mi_option_purge_delay`, which the bindings lack.
-    const OPTION: libmimalloc_sys::mi_option_t = 15;
+    let delay_ms = delay.as_millis() as std::ffi::c_long;
     // SAFETY: The call stores a number. Other threads see the earlier delay or this one.
-    unsafe { libmimalloc_sys::mi_option_set(OPTION, delay.as_millis() as std::ffi::c_long) };
+    unsafe { libmimalloc_sys::mi_option_set(libmimalloc_sys::mi_option_purge_delay, delay_ms) };
 }
 
 #[test]

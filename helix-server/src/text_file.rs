@@ -22,7 +22,7 @@ pub(crate) fn read_exact(path: &Path) -> io::Result<String> {
 /// Bytes of another encoding become replacement characters.
 pub(crate) fn decode(bytes: &[u8]) -> String {
     let units = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)
     };
     let text = match bytes {

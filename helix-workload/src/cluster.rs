@@ -11,8 +11,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::client::{ClientError, ClusterClient};
@@ -205,11 +205,10 @@ impl Cluster {
     /// Creates the directories and chooses the ports of nodes that may join later. They get the next ids.
     pub fn add_spares(&mut self, count: u32) -> Result<(), ClusterError> {
         let ports = free_ports(count as usize * 3)?;
-        for (id, ports) in (self.nodes.len() as u32 + 1..).zip(ports.chunks_exact(3)) {
+        for (id, &[kafka, peers, http]) in (self.nodes.len() as u32 + 1..).zip(ports.as_chunks().0) {
             let directory = self.options.directory.join(id.to_string());
             fs::create_dir_all(&directory).map_err(|source| io_error("creating", &directory, source))?;
-            let ports = Ports { kafka: ports[0], peers: ports[1], http: ports[2] };
-            self.nodes.push(Node::new(id, ports, directory));
+            self.nodes.push(Node::new(id, Ports { kafka, peers, http }, directory));
         }
         Ok(())
     }
@@ -616,7 +615,7 @@ static GIVEN_PORTS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 /// port only once, because the node that it is for may not listen yet.
 pub fn free_ports(count: usize) -> Result<Vec<u16>, ClusterError> {
     let range = port_range()?;
-    let mut random = SmallRng::from_os_rng();
+    let mut random = rand::make_rng::<SmallRng>();
     let mut given = GIVEN_PORTS.lock();
     let mut take = || {
         for _ in 0..1_000 {

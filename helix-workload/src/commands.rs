@@ -21,8 +21,6 @@ use helix_workload::report::Verification;
 use helix_workload::server_binary::server_binary;
 use helix_workload::upgrade::{self, Release, UpgradeOptions};
 use helix_workload::verify;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use serde::Serialize;
 
 use crate::arguments::{
@@ -282,7 +280,7 @@ fn run_chaos(command: Chaos) -> CommandResult {
         write_durability: command.write_durability,
         duration: seconds("--minutes", command.minutes * 60.0)?,
         rounds: command.rounds,
-        seed: command.seed.unwrap_or_else(|| SmallRng::from_os_rng().random()),
+        seed: command.seed.unwrap_or_else(rand::random),
         faults: if command.faults.is_empty() { usual_faults.to_vec() } else { command.faults },
         fault: seconds("--fault-secs", command.fault_secs)?,
         calm: seconds("--calm-secs", command.calm_secs)?,

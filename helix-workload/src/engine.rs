@@ -7,8 +7,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 use rdkafka::error::KafkaError;
 
 use crate::history::{History, ReadLog};
@@ -74,7 +72,7 @@ pub struct Load {
 impl Load {
     /// Starts all producers.
     pub fn start(options: LoadOptions) -> Result<Self, StartError> {
-        let run = RunId(SmallRng::from_os_rng().random());
+        let run = RunId(rand::random());
         let messages = Arc::new(Messages::new(run, options.profile.producer.message_size));
         let state = Arc::new(LoadState::new(options.partitions, options.timeline));
         let mut producers: Vec<LoadProducer> = Vec::new();

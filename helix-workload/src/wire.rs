@@ -194,7 +194,7 @@ impl ProduceTemplate {
 
 /// A record batch with `messages` random, and so incompressible, values of `bytes` bytes each.
 pub(crate) fn records(messages: u32, bytes: u32, seed: u64) -> io::Result<Bytes> {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     let mut rng = rand::rngs::SmallRng::seed_from_u64(seed);
     let records: Vec<Record> = (0..i64::from(messages))
         .map(|offset| {

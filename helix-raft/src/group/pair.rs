@@ -76,7 +76,7 @@ impl<P: Payload> Group<P> {
     }
 
     pub(crate) fn set_damaged(&mut self, cx: &Context, alone_in: Term) {
-        self.damage = Some(alone_in).filter(|_| !planted("damaged-lone-leads"));
+        self.damage = (!planted("damaged-lone-leads")).then_some(alone_in);
         let must_wait = self.role == Role::Candidate
             && self.election != (Election::Takeover { forced: true })
             && self.may_lack_lone_entries(cx);

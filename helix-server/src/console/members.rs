@@ -22,7 +22,7 @@ impl Allowance {
     /// Counts the members of a group, if they fit.
     pub(super) fn admits(&self, bytes: usize) -> bool {
         let add = |used: usize| Some(used + bytes).filter(|sum| *sum <= MAX_ANSWER_BYTES);
-        bytes <= MAX_GROUP_BYTES && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        bytes <= MAX_GROUP_BYTES && self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 }
 

@@ -137,7 +137,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     /// Writes as much as the client accepts. Waits if it accepts nothing.
     async fn write(&mut self, responding: bool) -> io::Result<usize> {
         let chunks = self.outgoing.chunks.iter().take(MAX_SLICES);
-        let slices: SmallVec<[IoSlice<'_>; 16]> = chunks.map(|chunk| IoSlice::new(chunk)).collect();
+        let slices: SmallVec<IoSlice<'_>, 16> = chunks.map(|chunk| IoSlice::new(chunk)).collect();
         let mut write = std::pin::pin!(self.socket.write_vectored(&slices));
         let max_idle = self.patience.max_idle;
         if let Ok(written) = timeout_once_pending(PAUSE_AFTER.min(max_idle), &mut write).await {

@@ -59,7 +59,7 @@ fn copies(assigned: impl Iterator<Item = GroupId>, opened: &[Opened]) -> BTreeMa
     for (dir, found) in opened {
         for (group, log) in found.groups.iter().filter(|(group, _)| CleanedSegmentId::of(**group).is_none()) {
             let end = (log.bounds.last_term.to_raft(), log.bounds.last_index.to_raft());
-            all.entry(group.to_raft()).or_default().insert(dir.id, Some(end).filter(|_| !is_unfinished(log)));
+            all.entry(group.to_raft()).or_default().insert(dir.id, (!is_unfinished(log)).then_some(end));
         }
     }
     all

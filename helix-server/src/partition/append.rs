@@ -50,7 +50,7 @@ struct EntryBuilder {
     base_offset: i64,
     next_offset: i64,
     max_timestamp_ms: i64,
-    chunks: SmallVec<[Bytes; 4]>,
+    chunks: SmallVec<Bytes, 4>,
     payload_bytes: usize,
     downloaded: Vec<DownloadedPart>,
     hasher: crc32fast::Hasher,

@@ -122,7 +122,7 @@ impl Partition {
 
     fn apply_data(&mut self, index: Index, term: Term, command: &Command, now_ms: i64) -> usize {
         let (mut has_transactions, mut records, is_copy) = (false, 0, self.view.takes_copies());
-        let batches: SmallVec<[ProducerBatch; 4]> = headers(command)
+        let batches: SmallVec<ProducerBatch, 4> = headers(command)
             .inspect(|header| records += u64::try_from(header.record_count).unwrap_or(0))
             // The producer ids of another cluster mean nothing here.
             .filter(|_| !is_copy)

@@ -176,7 +176,10 @@ impl EpochCache {
             return Err(EpochCodecError::Length);
         }
         let entries: Vec<EpochStart> = rest
-            .chunks_exact(ENTRY_BYTES)
+            .as_chunks::<ENTRY_BYTES>()
+            .0
+            .iter()
+            .map(|entry| entry.as_slice())
             .map(|mut entry| EpochStart { epoch: entry.get_i32(), start_offset: entry.get_i64() })
             .collect();
         let in_order = entries

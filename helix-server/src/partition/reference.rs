@@ -28,7 +28,7 @@ pub(crate) struct Reference {
 }
 
 /// The replicas of one partition, or some of them.
-pub(crate) type Replicas = SmallVec<[ReplicaId; 3]>;
+pub(crate) type Replicas = SmallVec<ReplicaId, 3>;
 
 /// The records of a batch, as other nodes have downloaded them.
 #[derive(Debug, PartialEq, Eq)]

@@ -180,7 +180,7 @@ async fn write_all(
     let pieces = Pieces::of(bytes);
     while !chunks.is_empty() {
         let piece_bytes = pieces.next().await;
-        let slices: SmallVec<[IoSlice<'_>; 16]> =
+        let slices: SmallVec<IoSlice<'_>, 16> =
             pieces::first_bytes(chunks.make_contiguous(), piece_bytes).take(SLICES).collect();
         let written = match timeout_once_pending(stall, stream.write_vectored(&slices)).await {
             Ok(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),

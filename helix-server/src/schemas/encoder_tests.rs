@@ -38,7 +38,7 @@ fn avro_times_and_decimals_are_those_of_apaches_library() {
             Value::LocalTimestampMillis(5),
             r#""1970-01-01T00:00:00.005""#,
         ),
-        (decimal.to_owned(), Value::Decimal([0xFF, 0xFF, 0xFB].into()), "-0.05"),
+        (decimal.to_owned(), Value::Decimal(apache_avro::Decimal::new([0xFF, 0xFF, 0xFB]).unwrap()), "-0.05"),
     ] {
         let parsed = apache_avro::Schema::parse_str(&schema).unwrap();
         let theirs = GenericDatumWriter::builder(&parsed).build().unwrap().write_value_to_vec(value).unwrap();

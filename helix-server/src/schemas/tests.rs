@@ -42,7 +42,12 @@ fn avro_reads_what_apaches_library_writes() {
     let fields = [
         ("id", Value::Long(i64::MIN)),
         ("note", Value::Union(1, Box::new("a\"\n".into()))),
-        ("price", Value::Decimal((&123_456_789_012_123_456_789_i128.to_be_bytes()[3..]).into())),
+        (
+            "price",
+            Value::Decimal(
+                apache_avro::Decimal::new(&123_456_789_012_123_456_789_i128.to_be_bytes()[3..]).unwrap(),
+            ),
+        ),
         ("tags", Value::Map([("k".to_owned(), Value::Array(vec![0.1_f32.into(), 2_f32.into()]))].into())),
         ("raw", Value::Fixed(2, vec![0, 255])),
         ("more", Value::Fixed(2, vec![1, 2])),

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 
 use super::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
 use crate::ordered::CollectOrdered;
@@ -39,7 +39,7 @@ impl SaltSecret {
     pub(super) fn random() -> Self {
         let mut secret = [0; 32];
         // The generator of aws-lc would delay each start while it gathers entropy.
-        OsRng.try_fill_bytes(&mut secret).expect("the system has random numbers");
+        SysRng.try_fill_bytes(&mut secret).expect("the system has random numbers");
         Self(secret)
     }
 

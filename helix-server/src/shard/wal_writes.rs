@@ -7,7 +7,7 @@ use helix_wal::Record;
 use smallvec::SmallVec;
 
 /// The last entry of each group in a write.
-pub(crate) type Positions = SmallVec<[(GroupId, Index, Term); 4]>;
+pub(crate) type Positions = SmallVec<(GroupId, Index, Term), 4>;
 
 #[derive(Default)]
 pub(super) struct WalWrites {

@@ -207,7 +207,7 @@ async fn the_probe_finds_flaws_and_leaves_nothing() {
             "refuses conditional writes",
         ),
         (
-            |it| Some((200, "<ListBucketResult/>".to_owned())).filter(|_| it.uri().query() > Some("list")),
+            |it| (it.uri().query() > Some("list")).then(|| (200, "<ListBucketResult/>".to_owned())),
             "does not list",
         ),
     ];

@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 
 use explore::Summary;
 use world::Outcome;

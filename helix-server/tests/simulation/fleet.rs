@@ -1,7 +1,7 @@
 //! How the machines of a schedule differ.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::network::Place;
 

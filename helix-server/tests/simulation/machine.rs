@@ -28,7 +28,7 @@ use helix_server::watch;
 use helix_wal::disk::{Crash, Disk, FaultyDisk};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument;

@@ -15,7 +15,7 @@ use helix_server::env::{PeerConnection, PeerListener, PeerStream};
 use helix_server::peers::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};

@@ -4,7 +4,7 @@ use helix_server::config::ServerConfig;
 use helix_server::config::compaction::HeadSizes;
 use helix_server::levels::Level;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::clients::producer::Habits;
 use crate::faults::{self, FAULTS, Fault};

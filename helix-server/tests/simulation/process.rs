@@ -9,7 +9,7 @@ use helix_server::env::{Job, Stepper, Work, while_running};
 use helix_wal::WalOptions;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use crate::job_faults::JobFaults;

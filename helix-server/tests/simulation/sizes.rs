@@ -3,7 +3,7 @@
 
 use helix_server::config::{BrokerConfig, ReplicaSelector};
 use helix_wal::WalOptions;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
@@ -31,12 +31,12 @@ pub(crate) struct Sizes {
 
 impl Sizes {
     pub(crate) fn new(random: &mut SmallRng) -> Self {
-        let (has_long_jobs, sets_page_cache) = (random.random_bool(0.3), random.random());
+        let (has_long_jobs, sets_page_cache): (bool, bool) = (random.random_bool(0.3), random.random());
         let mut one_of = |sizes: &[u64]| *sizes.choose(random).expect("there are sizes");
         Self {
             segment_bytes: one_of(&[64 * KIB, 256 * KIB, MIB]),
             tail_bytes: one_of(&[2 * KIB, 64 * KIB, MIB]),
-            page_cache_bytes: Some(one_of(&[0, 2 * MIB])).filter(|_| sets_page_cache),
+            page_cache_bytes: sets_page_cache.then_some(one_of(&[0, 2 * MIB])),
             footer_cache_bytes: one_of(&[KIB, MIB]),
             read_cache_bytes: one_of(&[0, 256 * KIB, 16 * MIB]),
             writeback_bytes: one_of(&[8 * KIB, 64 * KIB, 8 * MIB]),

@@ -3,7 +3,7 @@
 use std::ops::RangeFrom;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::faults::Fault;
 

@@ -9,7 +9,7 @@ use helix_server::cli::{self, Command};
 use helix_server::config::{Peer, ServerConfig};
 use helix_server::controller::commands::METADATA_GROUP;
 use helix_server::levels::{Level, SupportedLevels};
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::Instant;
 
 use crate::clients::call::Nodes;

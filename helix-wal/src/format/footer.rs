@@ -178,9 +178,9 @@ impl Directory {
             data_end,
             min_lsn: Lsn(min_lsn),
             max_lsn: Lsn(max_lsn),
-            runs: run_bytes.chunks_exact(RUN_BYTES).map(RunSummary::decode).collect::<Option<_>>()?,
-            states: state_bytes.chunks_exact(STATE_BYTES).map(StateMeta::decode).collect::<Option<_>>()?,
-            damage: damage_bytes.chunks_exact(DAMAGE_BYTES).map(DamageMeta::decode).collect::<Option<_>>()?,
+            runs: decode_all::<_, RUN_BYTES>(run_bytes, RunSummary::decode)?,
+            states: decode_all::<_, STATE_BYTES>(state_bytes, StateMeta::decode)?,
+            damage: decode_all::<_, DAMAGE_BYTES>(damage_bytes, DamageMeta::decode)?,
         })
     }
 }
@@ -202,7 +202,15 @@ pub(crate) fn load_entries(
     if file.read_at(&mut bytes, position)? != size || crc32fast::hash(&bytes) != checksum {
         return Ok(None);
     }
-    Ok(bytes.chunks_exact(ENTRY_BYTES).map(EntryMeta::decode).collect())
+    Ok(decode_all::<_, ENTRY_BYTES>(&bytes, EntryMeta::decode))
+}
+
+/// Decodes a table whose rows have `ROW_BYTES` each, unless one of them is invalid.
+fn decode_all<T, const ROW_BYTES: usize>(
+    table: &[u8],
+    decode: impl Fn(&[u8]) -> Option<T>,
+) -> Option<Vec<T>> {
+    table.as_chunks::<ROW_BYTES>().0.iter().map(|row| decode(row)).collect()
 }
 
 #[cfg(test)]

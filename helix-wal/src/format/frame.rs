@@ -136,8 +136,8 @@ impl FrameHeader {
             self.synced_lsn.0,
             self.floor_lsn.0,
         ];
-        for (place, number) in bytes[16..88].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (place, number) in bytes[16..88].as_chunks_mut().0.iter_mut().zip(numbers) {
+            *place = number.to_le_bytes();
         }
         bytes[88..92].copy_from_slice(&self.offset_count.to_le_bytes());
         let checksum = seed.checksum(position, &bytes);

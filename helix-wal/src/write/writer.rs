@@ -763,7 +763,7 @@ fn footer_share(header: &FrameHeader) -> u64 {
 fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec<u8>) -> io::Result<()> {
     static ZEROS: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
     scratch.clear();
-    let mut cuts = SmallVec::<[_; 16]>::with_capacity(batch.frames.len() + 1);
+    let mut cuts = SmallVec::<_, 16>::with_capacity(batch.frames.len() + 1);
     let mut position = batch.position;
     if let Some(header) = active.header.take() {
         position = 0;
@@ -778,7 +778,7 @@ fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec
         scratch.extend(&ZEROS[..padding]);
     }
     cuts.push(scratch.len());
-    let mut slices = SmallVec::<[_; 32]>::with_capacity(2 * cuts.len());
+    let mut slices = SmallVec::<_, 32>::with_capacity(2 * cuts.len());
     let mut from = 0;
     for (at, cut) in cuts.iter().enumerate() {
         if from < *cut {

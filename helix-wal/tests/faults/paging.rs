@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use helix_wal::{Lsn, ScrubCursor};
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 
 use super::*;
 

@@ -10,7 +10,7 @@ use helix_wal::{
     Term, Wal, WalOptions, WalTask,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::reference::{Op, View, is_possible, resolve};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::fault::{Fault, Victims};
 use super::network::LinkConditions;
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn each_round_has_every_fault_once() {
-        for round in strikes(1, 3).chunks_exact(Fault::ALL.len()) {
+        for round in strikes(1, 3).as_chunks::<{ Fault::ALL.len() }>().0 {
             let kinds: BTreeSet<Fault> = round.iter().map(|planned| planned.fault).collect();
             assert_eq!(kinds.len(), Fault::ALL.len());
         }

@@ -10,9 +10,9 @@ use std::collections::HashMap;
 use helix_workload::client::ClusterView;
 use helix_workload::cluster::Cluster;
 use helix_workload::progress::line;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
 
 use crate::support::{OrPanic, TwoLoads, start_cluster, variable};
 
@@ -39,7 +39,7 @@ fn crash_with_laggards(cluster: &mut Cluster, loads: &TwoLoads, laggard: u32) {
 #[test]
 fn no_acknowledged_message_is_lost_when_all_nodes_are_killed() {
     let rounds: u32 = variable("HELIX_ROUNDS", 2);
-    let mut random = SmallRng::seed_from_u64(variable("HELIX_SEED", SmallRng::from_os_rng().random()));
+    let mut random = SmallRng::seed_from_u64(variable("HELIX_SEED", rand::random()));
     let mut cluster = start_cluster("crash-all", 3, &[]);
     let loads = TwoLoads::start(&cluster);
     for round in 1..=rounds {

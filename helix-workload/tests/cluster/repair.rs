@@ -18,7 +18,7 @@ use helix_workload::server_binary::server_binary;
 use helix_workload::table::Table;
 use helix_workload::wait;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{
     OrPanic, TOPICS, TwoLoads, await_can_stop, await_preferred_leaders, start_cluster, variable,
@@ -88,7 +88,7 @@ fn await_repaired(cluster: &Cluster, node: u32) -> f64 {
 #[test]
 fn damaged_logs_are_repaired_from_other_replicas() {
     let rounds: u32 = variable("HELIX_ROUNDS", 1);
-    let seed: u64 = variable("HELIX_SEED", SmallRng::from_os_rng().random());
+    let seed: u64 = variable("HELIX_SEED", rand::random());
     line(&format!("HELIX_SEED={seed}"));
     let mut random = SmallRng::seed_from_u64(seed);
     let mut cluster =

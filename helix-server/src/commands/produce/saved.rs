@@ -72,7 +72,7 @@ impl<R: BufRead> Read for Utf16<R> {
                 0 => return Err(io::Error::other("its UTF-16 is not valid; --input raw keeps all bytes")),
                 count => self.input.consume(count),
             }
-            let units = self.rest.chunks_exact(2).map(|pair| (self.unit)([pair[0], pair[1]]));
+            let units = self.rest.as_chunks().0.iter().copied().map(self.unit);
             let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
             self.rest.drain(..2 * text.encode_utf16().count());
             self.text = Cursor::new(text);

@@ -94,7 +94,7 @@ mod tests {
         for frame in [plain.clone(), lz4(checked), [blocks, &empty, end].concat()] {
             assert_eq!(produce(Compression::Lz4, &frame), Ok(()));
         }
-        let block = lz4_flex::compress(&records(Compression::None));
+        let block = lz4_flex::block::compress(&records(Compression::None));
         let legacy = [&[0x02, 0x21, 0x4C, 0x18], &(block.len() as u32).to_le_bytes(), &block[..]].concat();
         for (frame, reason) in [
             (lz4(FrameInfo::new().block_mode(BlockMode::Linked)), "independent"),

@@ -125,9 +125,9 @@ fn state_file(version: u32, body: &[u8]) -> Vec<u8> {
 fn votes(descriptions: &[u8]) {
     let mut file = encode_header();
     file.resize(usize::try_from(slot_position(u32::from(PAIRS), Half::First)).unwrap(), 0);
-    descriptions
-        .chunks_exact(SLOT_DESCRIPTION_BYTES)
-        .for_each(|description| put_slot(&mut file, description));
+    for description in descriptions.as_chunks::<SLOT_DESCRIPTION_BYTES>().0 {
+        put_slot(&mut file, description);
+    }
     let disk = FaultyDisk::new(1);
     disk.create("votes", 0).unwrap().write_at(&file, 0).unwrap();
     let (mut store, loaded) = VoteStore::open(&disk).expect("the header is valid");

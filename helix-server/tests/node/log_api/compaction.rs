@@ -7,7 +7,7 @@ use std::path::Path;
 use helix_server::levels::Level;
 use helix_server::partition::batch::BatchHeader;
 use kafka_protocol::records::RecordBatchDecoder;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 use super::*;

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
-    __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
+    typeof(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     if (name && strcmp(name, "slow.test") == 0) {
         sleep(2);
         name = "127.0.0.1";

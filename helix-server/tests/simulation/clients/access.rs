@@ -10,7 +10,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, ApiKey, CreateAclsRequest, CreateAclsResponse,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::Nodes;
 use super::ledger::{Ledger, Partition};

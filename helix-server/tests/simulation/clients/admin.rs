@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::{Nodes, topic_name};
 use super::copies;

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicN
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use super::newest;
@@ -129,7 +129,7 @@ impl Nodes {
         let port = endpoint.get()?;
         let way = if let Some(rack) = self.rack {
             Way::Stream(Stream::connect(&port, format!("simulated,helix_rack={rack}").into()))
-        } else if self.has_streams && self.random(Rng::random) {
+        } else if self.has_streams && self.random(RngExt::random) {
             Way::Stream(Stream::connect(&port, "simulated".into()))
         } else {
             Way::Direct(DirectClient::new(Arc::clone(&port.services)))

@@ -28,7 +28,7 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use rand::Rng;
+use rand::RngExt;
 
 use super::admin;
 use super::call::{Connection, Nodes, topic_name};

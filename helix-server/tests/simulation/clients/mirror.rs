@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use super::call::{Connection, Nodes, topic_name};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use helix_server::watch;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::call::Nodes;

@@ -14,7 +14,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use kafka_protocol::records::{Record, RecordBatchDecoder};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::Nodes;
 use super::ledger::{Ledger, Partition};

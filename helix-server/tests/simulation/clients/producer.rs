@@ -12,7 +12,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{
     ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::{Connection, Nodes, PendingResponse, topic_name};
 use super::ledger::{Ledger, Partition};

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     ApiKey, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::{Connection, Nodes, topic_name};
 use super::fetch_session::FetchSession;

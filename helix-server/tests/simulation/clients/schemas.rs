@@ -7,7 +7,7 @@ use std::time::Duration;
 use helix_server::{versioned, watch};
 use kafka_protocol::messages::{ApiKey, DescribeClusterRequest, DescribeClusterResponse};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::call::Nodes;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatResponse};
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::{Connection, Nodes};
 use super::sharing::{self, GROUP, Session};
@@ -35,7 +35,7 @@ impl Member {
                 return Self {
                     leader,
                     session: Session::new(name, id, 0),
-                    is_exact: nodes.random(Rng::random),
+                    is_exact: nodes.random(RngExt::random),
                 };
             }
         }

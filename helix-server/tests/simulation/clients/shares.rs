@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::records::{Record, RecordBatchDecoder};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::sleep;
 
 use super::call::{Nodes, topic_name};

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
-use rand::Rng;
+use rand::RngExt;
 
 use super::call::{Connection, Nodes};
 use super::outputs::{Outputs, TOPICS};

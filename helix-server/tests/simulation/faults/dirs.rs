@@ -1,6 +1,6 @@
 //! Faults of single log directories.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::{Faults, Later};

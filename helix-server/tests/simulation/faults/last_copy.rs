@@ -1,7 +1,7 @@
 //! Faults that meet a partition while it depends on one replica, or a cluster that has a sick or corrupt node
 //! already.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Faults, Later};

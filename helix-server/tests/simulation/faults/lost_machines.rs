@@ -2,7 +2,7 @@
 
 use helix_server::controller::node_states::NodeState;
 use helix_server::levels::Level;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 
 use super::{Fault, Faults};

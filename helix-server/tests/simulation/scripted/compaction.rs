@@ -93,9 +93,9 @@ fn a_lagging_replica_supplies_its_part_of_a_page_that_the_plan_names_as_corrupt(
         moves::stop(&mut world.machines[2]).await;
         put(&world, &[("b", Some(MARKED))]).await;
         put(&world, &[("c", Some("1"))]).await;
-        for place in 0..2 {
-            moves::stop(&mut world.machines[place]).await;
-            world.machines[place].damage_bytes(MARKED.as_bytes());
+        for machine in &mut world.machines[..2] {
+            moves::stop(machine).await;
+            machine.damage_bytes(MARKED.as_bytes());
         }
         world.machines.iter_mut().for_each(|machine| machine.start());
         tokio::time::sleep(30 * SETTLED).await;

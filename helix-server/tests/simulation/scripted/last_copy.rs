@@ -43,9 +43,9 @@ fn an_only_replica_gives_up_one_entry_once_the_operator_agrees() {
 fn an_older_entry_is_dropped_only_when_every_replica_lacks_it() {
     block_on(async {
         let mut world = cluster([1, 2, 3]).await;
-        for place in 0..3 {
-            stop(&mut world.machines[place]).await;
-            world.machines[place].damage_bytes(MARKED.as_bytes());
+        for machine in &mut world.machines[..3] {
+            stop(machine).await;
+            machine.damage_bytes(MARKED.as_bytes());
         }
         world.machines[0].start();
         for (place, is_dropped) in [(1, false), (2, true)] {

@@ -472,8 +472,8 @@ fn a_damaged_replica_votes_for_the_copy_that_the_plan_has_chosen() {
 async fn with_corrupt_value(nodes: &[usize]) -> World {
     let mut world = cluster([1, 2, 3]).await;
     write_values(&world, &VALUES[1..]).await;
-    for place in 0..3 {
-        stop(&mut world.machines[place]).await;
+    for machine in &mut world.machines[..3] {
+        stop(machine).await;
     }
     for node in nodes {
         world.machines[node - 1].damage_bytes(VALUES[0].as_bytes());

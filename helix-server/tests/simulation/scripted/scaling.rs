@@ -75,9 +75,9 @@ fn restarts_of_all_other_nodes_do_not_put_off_the_healing() {
         let mut world = cluster(of_fleet(4, 0, fleet), [1, 2, 4]).await;
         world.machines[3].kill_process();
         settle().await;
-        for place in 0..3 {
-            world.machines[place].kill_process();
-            world.machines[place].start();
+        for machine in &mut world.machines[..3] {
+            machine.kill_process();
+            machine.start();
             settle().await;
         }
         assert_eq!(target(&world), [1, 2, 4]);

@@ -4,7 +4,7 @@
 
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use object_store::ObjectStoreExt;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::{Instant, sleep};
 
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};

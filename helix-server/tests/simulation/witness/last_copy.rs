@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use helix_raft::{Body, Entry, GroupId, Index, Term};
 use helix_server::partition::batch::BATCH_HEADER_BYTES;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use tokio::time::Instant;

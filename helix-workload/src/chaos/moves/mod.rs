@@ -12,7 +12,7 @@ use std::time::Duration;
 use kafka_protocol::messages::BrokerId;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub use report::MovesReport;
 

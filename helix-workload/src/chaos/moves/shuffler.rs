@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_protocol::messages::BrokerId;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::admin::Admin;
 use crate::chaos::error::ChaosError;
@@ -74,7 +74,7 @@ fn reassign(admin: &mut Admin, random: &mut SmallRng) -> Option<bool> {
     // The nodes that run, and those of the partition that are down.
     let running = metadata.brokers.iter().map(|broker| broker.node_id);
     let nodes = Vec::from_iter(BTreeSet::from_iter(running.chain(partition.replica_nodes.iter().copied())));
-    let new: Vec<BrokerId> = nodes.choose_multiple(random, old.len()).copied().collect();
+    let new: Vec<BrokerId> = nodes.sample(random, old.len()).copied().collect();
     let differs = new.iter().any(|node| !old.contains(&node));
     admin.reassign(name, number, Some(new)).ok().map(|()| differs)
 }

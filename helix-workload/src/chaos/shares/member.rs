@@ -8,7 +8,7 @@ use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use kafka_protocol::messages::share_group_heartbeat_response::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 
 use super::session::{self, Source};

@@ -17,8 +17,6 @@ use helix_workload::chaos::report::Report;
 use helix_workload::chaos::{self, ChaosOptions, Mode, page};
 use helix_workload::progress::{Progress, line};
 use helix_workload::server_binary::server_binary;
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use crate::support::{OrPanic, variable};
 
@@ -37,7 +35,7 @@ fn run(name: &str, mode: Mode, faults: &[Fault], messages_per_second: u32) -> Re
         // The number of rounds ends the run. This limit is never reached on a machine that works.
         duration: Duration::from_secs(3600),
         rounds: Some(rounds),
-        seed: variable("HELIX_SEED", SmallRng::from_os_rng().random()),
+        seed: variable("HELIX_SEED", rand::random()),
         faults: faults.to_vec(),
         fault: Duration::from_secs(2),
         // Workers need longer than producers to get going again.

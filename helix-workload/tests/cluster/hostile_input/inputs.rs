@@ -1,6 +1,6 @@
 //! Malformed input, generated from a seed.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedMutRandom, IndexedRandom};
 

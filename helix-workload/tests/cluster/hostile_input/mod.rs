@@ -26,7 +26,7 @@ use helix_workload::progress::{Progress, line};
 use helix_workload::reader::{self, ReadCounters};
 use helix_workload::verify;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{OrPanic, prepare_cluster, variable};
 
@@ -167,7 +167,7 @@ fn check(cluster: &mut Cluster, bound_mb: f64) -> f64 {
 #[test]
 fn malformed_input_harms_neither_nodes_nor_clients() {
     let count: u64 = variable("HELIX_HOSTILE", 5_000);
-    let seed: u64 = variable("HELIX_SEED", SmallRng::from_os_rng().random());
+    let seed: u64 = variable("HELIX_SEED", rand::random());
     let growth_mb: f64 = variable("HELIX_MEMORY_GROWTH_MB", 96.0);
     let (mut cluster, addresses) = start("hostile-input");
     let client = ClusterClient::new(&cluster.bootstrap()).or_panic();
