@@ -66,6 +66,45 @@ has_program() {
 
 has_helm() { has_program helm kubernetes-helm 4.2.0; }
 
+# has_version LEAST PROGRAM
+# Whether the first number that the program prints for --version is at least that.
+has_version() {
+    [[ $("$2" --version 2>/dev/null) =~ [0-9]+(\.[0-9]+)+ ]] &&
+        printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort --version-sort --check=quiet
+}
+
+# need_version LEAST PROGRAM CONDA-PACKAGE WEBSITE
+# Debian's packages of these programs are too old.
+need_version() {
+    has_version "$1" "$2" || { has_program "$2" "$3" "$1" && has_version "$1" "$2"; } ||
+        fail "this needs $2 $1 or later; install it from $4"
+}
+
+need_node() { need_version 26 node nodejs https://nodejs.org; }
+need_java() { need_version 25 javac openjdk https://adoptium.net; }
+need_maven() {
+    need_java
+    need_version 3.10 mvn maven https://maven.apache.org
+}
+
+# The tools in Python get exactly this version. The package lz4, which kafka-python needs, has no build for 3.15.
+python_version=$(<"$root/.python-version")
+
+# From the root, because pyenv looks for .python-version there.
+own_python() (cd "$root" && "python$python_version" "$@")
+
+need_python() {
+    own_python -c 'import ensurepip' 2>/dev/null && return
+    { has_program "python$python_version" python "$python_version" && own_python -c 'import ensurepip'; } ||
+        fail "this needs Python $python_version with its module venv; install it from https://www.python.org"
+}
+
+# create_venv ABSOLUTE-DIRECTORY
+create_venv() {
+    need_python
+    own_python -m venv "$1"
+}
+
 helix_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml"; }
 
 need_cargo() {
@@ -242,9 +281,9 @@ build_simulator() {
 # Sets kafka_libs to Apache Kafka's published artifacts: its clients, and a broker to compare with.
 need_kafka() {
     kafka_libs=$cache/kafka-$kafka_version
-    command -v javac >/dev/null || need_packages default-jdk-headless
+    need_java
     [ -e "$kafka_libs/complete" ] && return
-    command -v mvn >/dev/null || need_packages maven
+    need_maven
     say "fetching Apache Kafka $kafka_version from Maven"
     mkdir -p "$kafka_libs"
     sed "s/@version@/$kafka_version/" "$root/scripts/clients.d/kafka.pom.xml" >"$kafka_libs/pom.xml"

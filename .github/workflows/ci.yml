@@ -37,8 +37,8 @@ jobs:
           # That stage takes the last release from the history; 0 fetches all of it.
           fetch-depth: ${{ matrix.stages == 'libraries' && '0' || '1' }}
           persist-credentials: false
-      - if: matrix.stages == 's3'
-        uses: mamba-org/setup-micromamba@v2
+      # The scripts get Python, Node.js and SeaweedFS through it.
+      - uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stages }}
 
   # These stages install Debian's packages, and some create namespaces.
@@ -65,7 +65,6 @@ jobs:
           persist-credentials: false
       # The clone belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # Without it, the stage packages skips the image and Compose.
-      - if: matrix.stages == '--changed'
-        uses: mamba-org/setup-micromamba@v2
+      # The scripts get Python, Node.js, Java, Maven and Compose through it.
+      - uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stages }}

@@ -38,6 +38,5 @@ jobs:
           # The upgrade builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - if: matrix.stage == 'chart' || matrix.stage == 'packages' || matrix.stage == 'release'
-        uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stage }}

@@ -56,7 +56,7 @@ check_schemas() {
         done
         verdict "$ending-one-id" has_one_version "$topic"
     done
-    command -v javac >/dev/null || need_packages default-jdk-headless
+    need_java
     need_jars schemas
     verdict avro-verdicts java -cp "$place/libs/*" "$here/schemas/AvroVerdicts.java" "$(registry_url 0)" 10000
     verdict avro-prints java -cp "$place/libs/*" "$here/schemas/AvroPrints.java" "$(registry_url 0)" 1000

@@ -10,6 +10,6 @@
       <version>4.4.0</version>
     </dependency>
     <!-- kafka-clients needs it for OAUTHBEARER, and leaves it to applications to add it. -->
-    <dependency><groupId>org.bitbucket.b_c</groupId><artifactId>jose4j</artifactId><version>0.9.6</version></dependency>
+    <dependency><groupId>org.bitbucket.b_c</groupId><artifactId>jose4j</artifactId><version>0.9.7</version></dependency>
   </dependencies>
 </project>

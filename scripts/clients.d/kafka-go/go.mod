@@ -1,6 +1,6 @@
 module helix/clients/kafka-go
 
-go 1.24
+go 1.27.0
 
 replace helix/clients/common => ../common
 
@@ -10,14 +10,10 @@ require (
 )
 
 require (
-	github.com/xdg-go/pbkdf2 v1.0.0 // indirect
-	github.com/xdg-go/scram v1.1.2 // indirect
-	github.com/xdg-go/stringprep v1.0.4 // indirect
-	golang.org/x/text v0.23.0 // indirect
-)
-
-require (
-	github.com/klauspost/compress v1.15.9 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	// kafka-go asks for 4.1.15, which never ends reading the LZ4 frames that aiokafka and rskafka write.
-	github.com/pierrec/lz4/v4 v4.1.33 // indirect
+	github.com/pierrec/lz4/v4 v4.2.1 // indirect
+	github.com/xdg-go/scram v1.4.1 // indirect
+	github.com/xdg-go/stringprep v1.0.5 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

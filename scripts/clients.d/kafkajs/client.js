@@ -1,17 +1,17 @@
-// KafkaJS, with the codecs that it is given: kafkajs-snappy, kafkajs-lz4, and Zstandard of @mongodb-js/zstd.
+// KafkaJS, with the codecs that it is given: kafkajs-snappy, kafkajs-lz4, and the Zstandard of Node.js.
 
 'use strict'
 
 const { readFileSync } = require('node:fs')
+const { zstdCompressSync, zstdDecompressSync } = require('node:zlib')
 const harness = require('../common/harness.js')
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel, Partitioners } = require('kafkajs')
 const LZ4 = require('kafkajs-lz4')
 const snappy = require('kafkajs-snappy')
-const zstd = require('@mongodb-js/zstd')
 
 CompressionCodecs[CompressionTypes.Snappy] = snappy
 CompressionCodecs[CompressionTypes.LZ4] = new LZ4().codec
-CompressionCodecs[CompressionTypes.ZSTD] = () => ({ compress: (encoder) => zstd.compress(encoder.buffer), decompress: zstd.decompress })
+CompressionCodecs[CompressionTypes.ZSTD] = () => ({ compress: (encoder) => zstdCompressSync(encoder.buffer), decompress: zstdDecompressSync })
 
 const compressions = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP, snappy: CompressionTypes.Snappy, lz4: CompressionTypes.LZ4, zstd: CompressionTypes.ZSTD }
 

@@ -1,6 +1,6 @@
 module helix/clients/schemas-go
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/bufbuild/protocompile v0.14.1
@@ -10,6 +10,6 @@ require (
 )
 
 require (
-	github.com/golang/snappy v0.0.1 // indirect
-	golang.org/x/sync v0.8.0 // indirect
+	github.com/golang/snappy v1.0.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 )

@@ -141,7 +141,7 @@ export function topic(main, page, name) {
     ["own", "Settings of this topic"],
     ["all", "All settings"],
   ]);
-  /** @type {(list: keyof numbers, again: () => void) => (next: number) => void} */
+  /** @type {(list: keyof typeof numbers, again: () => void) => (next: number) => void} */
   const turn = (list, again) => (next) => {
     numbers[list] = next;
     again();
