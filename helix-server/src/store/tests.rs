@@ -187,10 +187,11 @@ async fn a_server_needs_neither_checksums_nor_bulk_deletes() {
 
 #[tokio::test]
 async fn a_conflict_is_repeated_unless_the_name_is_taken() {
-    let statuses = Mutex::new(vec![409, 0, 409, 409]);
+    // Only the fifth write has no conflict. The library itself gives up after the third.
+    let conflicts = Mutex::new([true, true, true, true, false].into_iter());
     let rule = move |request: &mut Request| {
-        let status = has(request, "if-none-match").then(|| statuses.lock().pop().unwrap());
-        refusal(status.filter(|it| *it > 0)?, "ConditionalRequestConflict")
+        let is_conflict = has(request, "if-none-match") && conflicts.lock().next().unwrap_or(true);
+        refusal(409, "ConditionalRequestConflict").filter(|_| is_conflict)
     };
     let store = store("s3", &[], rule).await.0.patient(|_| ());
     store.put("a", vec!["one".into()], PutMode::Create).await.unwrap();
