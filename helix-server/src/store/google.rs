@@ -33,6 +33,8 @@ pub(super) fn open(bucket: &str, variables: &Variables) -> Result<GoogleCloudSto
             "{ADVICE}, or {CREDENTIALS_VARIABLE}=instance for the account of this machine or pod"
         ));
     }
+    // Bulk deletes use the JSON API. In its answers, the library takes a missing bucket for missing objects.
+    let builder = builder.with_disable_bulk_delete(true);
     let builder = builder.with_retry(policy::of_library()).with_http_connector(Connector(&GOOGLE));
     builder.with_bucket_name(bucket).build().map_err(|error| {
         // The library's text may quote the key, also one that was given in place of a path.

@@ -128,6 +128,15 @@ async fn a_batch_of_deletions_fails_without_its_container() {
 }
 
 #[tokio::test]
+async fn google_needs_only_its_xml_api_for_deletions() {
+    let rule = |request: &mut Request| refusal(501, "NotImplemented").filter(|_| request.method() == "POST");
+    let (store, objects) = store("gs", &[("GOOGLE_DISABLE_BULK_DELETE", "false")], rule).await;
+    objects.lock().extend(["a", "b", "c"].map(|name| (name.to_owned(), Bytes::new())));
+    store.delete(vec!["a".to_owned(), "c".to_owned()]).await.unwrap();
+    assert_eq!(Vec::from_iter(objects.lock().keys()), ["b"]);
+}
+
+#[tokio::test]
 async fn only_a_whole_listing_counts() {
     let cut = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
     for scheme in ["s3", "gs", "az"] {
