@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tokio::time::Instant;
 
-use super::throttle::Throttle;
+use super::throttle::{LONGEST_AFTER_FETCH, Throttle};
 use crate::api::{Outcome, PendingOutcome, Session, throttle_time};
 use crate::broker::Broker;
 use crate::security::quota::QuotaKey;
@@ -53,7 +53,7 @@ impl Measured {
             |key, amount| self.broker.charge(key, &self.session.principal, &self.session.client_id, amount);
         let wait = charge(QuotaKey::RequestTime, 100.0 * busy.as_secs_f64());
         if matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch) {
-            wait.max(charge(QuotaKey::FetchedBytes, bytes as f64))
+            wait.max(charge(QuotaKey::FetchedBytes, bytes as f64).min(LONGEST_AFTER_FETCH))
         } else {
             wait
         }

@@ -17,6 +17,10 @@ const LONGEST_WITH_HEARTBEATS: Duration = Duration::from_secs(5);
 /// Half of the usual timeout for a request, which may wait behind others of the same client.
 const LONGEST: Duration = Duration::from_secs(15);
 
+/// The longest wait for fetched bytes. In sarama, a heartbeat can queue behind several of these waits. A short
+/// one lets no more bytes through, because fetches are empty until the debt is paid.
+pub(super) const LONGEST_AFTER_FETCH: Duration = Duration::from_secs(1);
+
 /// The longest wait that a producer is told. Up to this debt, a producer without a turn may send one request.
 pub(super) const LONGEST_TOLD: Duration = Duration::from_secs(60);
 /// How often a waiting producer looks whether its quota has changed.

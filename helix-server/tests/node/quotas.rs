@@ -72,7 +72,7 @@ async fn producers_and_consumers_wait_once_their_quota_is_used_up() {
     assert_eq!(produce(&mut producer, 11_000).await, 0, "nobody has a quota yet");
     limited(&node, "consumer_byte_rate", RATE).await;
     let (wait_ms, bytes) = fetch(&mut consumer).await;
-    assert!((1..=5000).contains(&wait_ms) && bytes > 11_000, "{wait_ms} {bytes}");
+    assert!((1..=1000).contains(&wait_ms) && bytes > 11_000, "{wait_ms} {bytes}");
     // Another connection of the same user shares the quota, and gets no records until the debt is paid.
     let (wait_ms, bytes) = fetch(&mut node.connect().await).await;
     assert!(wait_ms > 0 && bytes == 0, "{wait_ms} {bytes}");
@@ -81,6 +81,18 @@ async fn producers_and_consumers_wait_once_their_quota_is_used_up() {
     limited(&node, "producer_byte_rate", RATE).await;
     assert!(produce(&mut producer, 11_000).await > 0);
     assert!(node.metric("helix_clients_throttled_total").await.unwrap() >= 3.0);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_consumer_with_a_large_debt_waits_briefly_and_gets_no_records() {
+    let node = Node::alone(&[]);
+    let mut connection = node.connect_to(TOPIC).await;
+    produce(&mut connection, 900_000).await;
+    limited(&node, "consumer_byte_rate", RATE).await;
+    let (wait_ms, bytes) = fetch(&mut connection).await;
+    assert!(wait_ms == 1000 && bytes > 900_000, "{wait_ms} {bytes}");
+    assert_eq!(fetch(&mut connection).await, (1000, 0));
     node.end().await;
 }
 
