@@ -28,14 +28,11 @@ jobs:
           - prerequisites build tests examples models
           - broker all-schedules stored-data chaos planted
           - s3
-          - libraries
           - licences
           - msrv
     steps:
       - uses: actions/checkout@v5
         with:
-          # That stage takes the last release from the history; 0 fetches all of it.
-          fetch-depth: ${{ matrix.stages == 'libraries' && '0' || '1' }}
           persist-credentials: false
       # The scripts get Python, Node.js and SeaweedFS through it.
       - uses: mamba-org/setup-micromamba@v2

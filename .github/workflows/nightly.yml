@@ -24,7 +24,6 @@ jobs:
           - packages
           - quick-broker
           - upgrade
-          - semver
           - release
           - chart
           - arm

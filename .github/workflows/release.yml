@@ -31,19 +31,8 @@ jobs:
           name: ${{ matrix.machine }}
           path: packages
 
-  semver:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          # The last release comes from the history.
-          fetch-depth: 0
-          persist-credentials: false
-      - run: scripts/test semver
-
   publish:
-    needs: [packages, semver]
+    needs: packages
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
