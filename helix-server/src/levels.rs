@@ -67,8 +67,10 @@ impl Level {
     pub const SIGN_ON: Self = Self(23);
     /// Adds topics that replicate through the object store.
     pub const SHARED_OBJECTS: Self = Self(24);
+    /// Adds tiered history that is deleted when its topic turns tiering off.
+    pub const SAFE_DEFAULTS: Self = Self(25);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::SHARED_OBJECTS;
+    pub const NEWEST: Self = Self::SAFE_DEFAULTS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;
