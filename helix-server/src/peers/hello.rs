@@ -49,8 +49,10 @@ impl Protocol {
     pub const PROBES: Self = Self(16);
     /// Adds probes in the other direction, and the questions of a recovery.
     pub const RECOVERY: Self = Self(17);
+    /// Adds the calls that keep default settings safe, such as the question about hanging transactions.
+    pub const SAFE_DEFAULTS: Self = Self(18);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::RECOVERY;
+    pub const NEWEST: Self = Self::SAFE_DEFAULTS;
 }
 
 /// The format of a hello and of its response.
