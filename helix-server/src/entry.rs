@@ -450,6 +450,15 @@ mod tests {
     }
 
     #[test]
+    fn tags_keep_their_numbers() {
+        use EntryTag::{
+            Compactable, Data, LaterMetadata, LogStart, Membership, Metadata, NoOp, ProducerExpiry,
+        };
+        let tags = [NoOp, Data, Metadata, Membership, LogStart, ProducerExpiry, LaterMetadata, Compactable];
+        assert_eq!(tags.map(EntryTag::as_u8), [0, 1, 2, 3, 4, 5, 6, 7]);
+    }
+
+    #[test]
     fn tags_round_trip_through_their_numbers() {
         for number in 0..=u8::MAX {
             assert!(EntryTag::from_u8(number).is_none_or(|tag| tag.as_u8() == number));

@@ -7,6 +7,8 @@ pub(crate) mod arbiter;
 pub(crate) mod attachments;
 pub(crate) mod balance;
 pub(crate) mod bans;
+#[cfg(test)]
+mod command_bytes;
 pub mod commands;
 pub(crate) mod console_sessions;
 pub(crate) mod deleted_topics;

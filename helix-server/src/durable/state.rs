@@ -220,6 +220,43 @@ pub(super) mod tests {
         assert_eq!(NodeState::decode(&state.encode()), Ok(state));
     }
 
+    #[test]
+    fn a_state_keeps_its_bytes() {
+        let founded = FoundedCluster {
+            cluster: ClusterId::from_bytes([7; 16]),
+            members: vec![FoundingMember { node: NodeId(2), replica: ReplicaId(9) }],
+        };
+        let founded_bytes = [&[7; 16][..], &[1, 4, 9]].concat();
+        let groups = || [GroupId(5)].into();
+        let pinned = [
+            (WriteMode::ReplicationOnly, Recovering::Nothing, Founding::Blank, vec![0, 0, 0]),
+            (
+                WriteMode::Fsync,
+                Recovering::AllBut(groups()),
+                Founding::Accepted(founded.clone()),
+                [&[1, 1, 1, 5, 1], &founded_bytes[..]].concat(),
+            ),
+            (
+                WriteMode::Fsync,
+                Recovering::Groups(groups()),
+                Founding::Founded(founded),
+                [&[1, 2, 1, 5, 2], &founded_bytes[..]].concat(),
+            ),
+        ];
+        for (written_in, recovering, founding, bytes) in pinned {
+            let state = NodeState {
+                replica: ReplicaId(9),
+                boot: None,
+                written_in,
+                recovering,
+                founding,
+                ..example()
+            };
+            let expected = [&[4, 9, 41, 0, 0], &bytes[..]].concat();
+            assert_eq!(state.encode()[HEADER_BYTES..][..expected.len()], expected);
+        }
+    }
+
     /// Older versions decode the body as a state and ignore the rest.
     #[test]
     fn older_versions_read_the_state_and_write_it_without_the_rest() {

@@ -183,6 +183,46 @@ mod tests {
         }
     }
 
+    #[test]
+    fn messages_keep_their_bytes() {
+        let (id, disk) = (7, ReplicaId(3));
+        let delta = LeaderDelta { group: GroupId(5), term: Term(8), leader: Some(disk), in_sync: vec![disk] };
+        let founded =
+            FoundedCluster { cluster: crate::ids::ClusterId::from_bytes([0; 16]), members: Vec::new() };
+        let (incarnation, to_incarnation) = (helix_raft::Incarnation(1), helix_raft::Incarnation(2));
+        let heartbeat =
+            Heartbeat { incarnation, to_incarnation, sequence: 3, sent_ms: 4, digests: vec![(5, 6)] };
+        let response = HeartbeatResponse {
+            incarnation,
+            to_incarnation,
+            sequence: 3,
+            echo_sent_ms: 4,
+            differing: vec![5],
+        };
+        let status = FoundingStatus { peers: vec![NodeId(1)], founding: Founding::Blank };
+        let pinned: [(ControlMessage, &[u8]); 13] = [
+            (ControlMessage::Founding(status), &[0, 1, 2, 0]),
+            (ControlMessage::Heartbeat(heartbeat), &[1, 1, 2, 3, 4, 1, 5, 6]),
+            (ControlMessage::HeartbeatResponse(response), &[2, 1, 2, 3, 4, 1, 5]),
+            (ControlMessage::Leaders(vec![delta]), &[3, 1, 5, 8, 1, 3, 1, 3]),
+            (ControlMessage::Request { id, command: vec![9] }, &[4, 7, 1, 9]),
+            (ControlMessage::Reply { id, outcome: vec![9] }, &[5, 7, 1, 9]),
+            (ControlMessage::LeaderRequest { id, question: vec![9] }, &[6, 7, 1, 9]),
+            (ControlMessage::LeaderResponse { id, answer: vec![9] }, &[7, 7, 1, 9]),
+            (ControlMessage::Marked { mark: 9 }, &[8, 9]),
+            (ControlMessage::Missing(disk), &[9, 3]),
+            (
+                ControlMessage::Witnessed(Testimony { replica: disk, reached: 2, leaders: Vec::new() }),
+                &[10, 3, 2, 0],
+            ),
+            (ControlMessage::Invitation(founded), &[11, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
+            (ControlMessage::Nodes(vec![(NodeId(1), "a".to_owned())]), &[12, 1, 2, 1, b'a']),
+        ];
+        for (message, bytes) in pinned {
+            assert_eq!(postcard::to_stdvec(&message).unwrap(), bytes, "{message:?}");
+        }
+    }
+
     proptest! {
         #[test]
         fn decoding_random_bytes_never_panics(bytes in collection::vec(any::<u8>(), 0..200)) {
