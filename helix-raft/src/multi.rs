@@ -197,6 +197,12 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, _| group.set_required(required)).unwrap_or(false)
     }
 
+    /// Sets whether entries must be synced before they count while the group has one voter, whatever
+    /// [`Self::set_required`] says. A leader may append an entry.
+    pub fn set_sole_voter_syncs(&mut self, id: GroupId, syncs: bool) {
+        self.with_group(id, |group, _| group.set_sole_voter_syncs(syncs));
+    }
+
     /// Transfers the leadership of a group to `to` once `to` holds the whole log. Until then the leader
     /// refuses proposals. It gives up after an election timeout.
     ///

@@ -235,7 +235,7 @@ impl Membership {
     }
 
     /// The *shrunk* configuration in which `voter` holds both votes of a pair, and all others are learners.
-    /// Unlike the log of a group with one replica, its log is synced before anything in it counts.
+    /// Its log is always synced before anything in it counts.
     #[must_use]
     pub fn shrunk_to(&self, voter: ReplicaId) -> Membership {
         let learners = self.members().into_iter().filter(|member| *member != voter).collect();
@@ -248,6 +248,11 @@ impl Membership {
             [one, other] if one == other => Some(one),
             _ => None,
         }
+    }
+
+    /// Whether the group has one voter, or is changing from or to one.
+    pub(crate) const fn has_half_of_one(&self) -> bool {
+        self.voters.len() == 1 || self.outgoing.len() == 1
     }
 
     /// Whether `replica` is the only voter.

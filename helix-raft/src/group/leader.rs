@@ -79,22 +79,44 @@ impl<P: Payload> Group<P> {
         self.syncs_everything() || self.memberships.changes_within(self.log.committed(), index)
     }
 
+    /// Whether every uncommitted entry must be synced before it counts. A lone or sole voter elects itself after
+    /// a power failure, also while another one joins.
+    pub(super) fn syncs_everything(&self) -> bool {
+        let has_one_copy = |members: &Membership| {
+            (members.lone_voter().is_some() && !crate::planted("lone-commit-unsynced"))
+                || (self.sole_voter_syncs && members.has_half_of_one())
+        };
+        self.required == Durability::Synced || self.memberships.since(self.log.committed()).any(has_one_copy)
+    }
+
+    pub(crate) fn set_sole_voter_syncs(&mut self, syncs: bool) {
+        let synced_before = self.syncs_everything();
+        self.sole_voter_syncs = syncs;
+        if self.syncs_everything() != synced_before {
+            self.on_durability_changed(!synced_before);
+        }
+    }
+
     /// Sets how durably entries must be stored before they count. Returns whether the setting changed.
     pub(crate) fn set_required(&mut self, required: Durability) -> bool {
         if self.required == required {
             return false;
         }
         self.required = required;
-        if self.leading.is_some() {
-            // The entries in flight did not ask the followers for a sync. The next entry does, and it covers
-            // all earlier ones.
-            if required == Durability::Synced {
-                self.append_entry(Body::NoOp);
-            } else {
-                self.try_commit();
-            }
-        }
+        self.on_durability_changed(required == Durability::Synced);
         true
+    }
+
+    fn on_durability_changed(&mut self, is_raised: bool) {
+        if self.leading.is_none() {
+            return;
+        }
+        // The entries in flight did not ask for a sync. The next entry does, and it covers all earlier ones.
+        if is_raised {
+            self.append_entry(Body::NoOp);
+        } else {
+            self.try_commit();
+        }
     }
 
     pub(crate) fn propose(&mut self, payload: P) -> Result<Position, ProposeError> {

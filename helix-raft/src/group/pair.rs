@@ -3,20 +3,13 @@
 use super::Group;
 use crate::peers::Context;
 use crate::planted;
-use crate::types::{Durability, Payload, ReplicaId, Role, Term};
+use crate::types::{Payload, ReplicaId, Role, Term};
 use crate::votes::Election;
 
 /// The arbiter may have to elect its own leader first.
 const ARBITER_TIMEOUTS: u32 = 4;
 
 impl<P: Payload> Group<P> {
-    /// Whether every uncommitted entry must be synced before it counts. A lone voter elects itself after a
-    /// power failure, also while the other one rejoins.
-    pub(super) fn syncs_everything(&self) -> bool {
-        let is_shrunk = || self.memberships.since(self.log.committed()).any(|it| it.lone_voter().is_some());
-        self.required == Durability::Synced || (is_shrunk() && !planted("lone-commit-unsynced"))
-    }
-
     /// Whether the pair has shrunk to this replica, whose synced log then has every committed entry.
     pub(super) fn is_alone(&self, cx: &Context) -> bool {
         self.membership().lone_voter() == Some(cx.me()) && !self.membership().is_joint()

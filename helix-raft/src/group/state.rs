@@ -35,6 +35,8 @@ pub(super) struct Outbox<P> {
 pub(crate) struct Group<P> {
     pub(super) id: GroupId,
     pub(super) required: Durability,
+    /// See [`MultiRaft::set_sole_voter_syncs`](crate::MultiRaft::set_sole_voter_syncs).
+    pub(super) sole_voter_syncs: bool,
     pub(super) recovering: bool,
     /// See [`MultiRaft::set_damaged`](crate::MultiRaft::set_damaged).
     pub(super) damage: Option<Term>,
@@ -145,6 +147,7 @@ impl<P: Payload> Group<P> {
         let mut group = Group {
             id,
             required: options.required,
+            sole_voter_syncs: false,
             recovering: options.recovering,
             damage: None,
             floor: options.floor,

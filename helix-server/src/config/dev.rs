@@ -12,7 +12,7 @@ use crate::ordered::OrderBy;
 
 const FLAG: &str = "--dev";
 const LOOPBACK: &str = "127.0.0.1";
-const DEFAULTS: [(&str, &str); 8] = [
+const DEFAULTS: [(&str, &str); 9] = [
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.share.assignment.interval.ms", "0"),
@@ -21,6 +21,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("log-level", "warn"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
+    ("write-durability", "replication-only"),
 ];
 
 impl ServerConfig {

@@ -18,6 +18,7 @@ pub mod describe;
 mod dev;
 #[cfg(test)]
 mod docs;
+pub mod durability;
 mod effective;
 mod environment;
 mod error;

@@ -313,7 +313,7 @@ pub static SETTINGS: &[Setting] = &[
         value_name: "replication-only|fsync",
         default: "replication-only",
         doc: "When a write with `acks=all` succeeds: once a majority of replicas has it in the page cache, or once a \
-              majority has synced it to disk.",
+              majority has synced it to disk. If this is not set, a partition with one replica is synced.",
         set: |raw, text| {
             raw.write_durability = Some(read_word(text, DURABILITIES)?);
             Ok(())

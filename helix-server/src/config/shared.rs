@@ -49,7 +49,7 @@ pub(super) const SHARED: &[(Rule, &[&str])] = &[
             "group.share.delivery.count.limit",
         ],
     ),
-    (Rule::Lowest, &["log.flush.interval.messages"]),
+    (Rule::Lowest, &["log.flush.interval.messages", "log.flush.interval.ms"]),
     (Rule::Word("fsync"), &[DURABILITY]),
     (Rule::Word("false"), &["log.cleaner.enable"]),
     (Rule::Word("off"), &["helix.balance"]),

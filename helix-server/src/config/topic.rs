@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use super::compaction::TopicCompaction;
+use super::durability::FlushLimits;
 use super::kind::{ConfigKind, Parsed, Valid, parse};
 use super::tiering::Tiering;
 pub use super::topic_defaults::OnBrokers;
@@ -63,9 +64,11 @@ pub struct TopicConfig {
     pub timestamps: TimestampRule,
     /// `compression.type` with its levels.
     pub compression: StoredCompression,
-    /// `helix.write.durability`, or the mode that `flush.messages` implies. `None` means the mode with which
-    /// the node was started.
+    /// `helix.write.durability`, or the mode that `flush` implies. `None` means the mode with which the node
+    /// was started.
     pub write_durability: Option<WriteDurability>,
+    /// `flush.messages` and `flush.ms`.
+    pub flush: FlushLimits,
 }
 
 /// Why a topic configuration is refused.
@@ -246,6 +249,7 @@ impl Draft {
                 timestamps: TimestampRule::LogAppendTime,
                 compression: StoredCompression::AsProduced,
                 write_durability: None,
+                flush: FlushLimits::default(),
             },
             deletes: true,
             compression_type: broker.compression_type,
@@ -295,8 +299,9 @@ impl Draft {
             true => (self.config.retention_ms, self.config.retention_bytes),
             false => (-1, -1),
         };
-        let write_durability =
-            self.config.write_durability.or(self.synced_each.then_some(WriteDurability::Fsync));
+        let implied =
+            (self.synced_each || self.config.flush.syncs_each_record()).then_some(WriteDurability::Fsync);
+        let write_durability = self.config.write_durability.or(implied);
 
         TopicConfig {
             timestamps,
@@ -408,6 +413,7 @@ mod tests {
                 timestamps: TimestampRule::LogAppendTime,
                 compression: StoredCompression::Zstd(19),
                 write_durability: Some(WriteDurability::Fsync),
+                flush: FlushLimits::default(),
             }
         );
     }
@@ -479,7 +485,8 @@ mod tests {
             TopicConfig::resolve(&own, &BrokerConfig::default()).write_durability
         };
         assert_eq!(durability(&[("flush.messages", "1")]), Some(WriteDurability::Fsync));
-        assert_eq!(durability(&[("flush.messages", "1000")]), None);
+        assert_eq!(durability(&[("flush.ms", "0")]), Some(WriteDurability::Fsync));
+        assert_eq!(durability(&[("flush.messages", "1000"), ("flush.ms", "1")]), None);
         assert_eq!(
             durability(&[("flush.messages", "1"), ("helix.write.durability", "replication-only")]),
             Some(WriteDurability::ReplicationOnly)

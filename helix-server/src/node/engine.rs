@@ -406,7 +406,7 @@ fn split_by_shard(
 }
 
 fn required_durability(config: &ServerConfig) -> Durability {
-    match config.write_durability {
+    match config.initial_durability() {
         WriteDurability::ReplicationOnly => Durability::PageCache,
         WriteDurability::Fsync => Durability::Synced,
     }

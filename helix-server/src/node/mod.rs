@@ -333,13 +333,11 @@ fn new_shards(config: &ServerConfig) -> (Shards, Mailboxes) {
 }
 
 fn warn_about_durability(config: &ServerConfig) {
-    if config.write_durability == WriteDurability::ReplicationOnly
-        && config.peers.len() <= 1
-        && !config.is_dev()
-    {
+    let is_unsynced = config.named_durability() == Some(WriteDurability::ReplicationOnly);
+    if is_unsynced && config.starts_alone() && !config.is_dev() {
         warn!(
             "--write-durability replication-only on a single node: acknowledged records survive a crash of the \
-             process, but not a power loss or a crash of the machine; use --write-durability fsync or more nodes"
+             process, but not a power loss or a crash of the machine; remove that setting, or add nodes"
         );
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn open(parts: &Parts) -> Result<Storage, OpenStorageError> {
     let Parts { env, config, .. } = parts;
     let (directory, mut others) = lock(env, config)?;
     let disk = Arc::clone(directory.root());
-    let mode = match config.write_durability {
+    let mode = match config.initial_durability() {
         WriteDurability::ReplicationOnly => WriteMode::ReplicationOnly,
         WriteDurability::Fsync => WriteMode::Fsync,
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use helix_raft::{Durability, GroupId};
+use helix_raft::{Durability, GroupId, planted};
 use tracing::{debug, warn};
 
 use super::record::Contents;
@@ -31,13 +31,20 @@ impl Shard {
         self.apply_durability(group);
     }
 
-    /// Applies the write durability that the topic of a group configures, or else the node's.
+    /// Applies the write durability that the topic of a group configures, or else the node's. If neither
+    /// names one, the group syncs while it has one voter.
     pub(super) fn apply_durability(&mut self, group: GroupId) {
-        let Some(partition) = self.replicas.partition(group) else { return };
-        let required = match partition.view().config().write_durability {
-            None => self.context.required,
+        let is_only_replica = self.replicas.targets(group) == [self.context.me];
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(config) = replica.partition().map(|partition| partition.view().config()) else { return };
+        replica.unsynced.limits = config.flush;
+        let named = config.write_durability.or(self.context.config.started().named_durability());
+        self.raft.set_sole_voter_syncs(group, named.is_none() && !planted("only-replica-unsynced"));
+        let required = match named {
+            // A node that has begun with syncs has no reason to give them up.
+            None if is_only_replica => self.context.required,
             Some(WriteDurability::Fsync) => Durability::Synced,
-            Some(WriteDurability::ReplicationOnly) => Durability::PageCache,
+            Some(WriteDurability::ReplicationOnly) | None => Durability::PageCache,
         };
         let relaxed = self.context.required == Durability::PageCache
             || required == Durability::Synced

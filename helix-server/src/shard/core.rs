@@ -49,6 +49,7 @@ use crate::shard::checkpoint_queue::CheckpointQueue;
 use crate::shard::clean_section::{NamedSegments, named_segments};
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::early::EarlyMessages;
+use crate::shard::flush::SyncDeadlines;
 use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
 use crate::shard::pair_state::{Arbitration, Pairs};
@@ -81,7 +82,7 @@ pub(crate) struct ShardContext {
     pub(crate) config: Arc<LiveConfig>,
     /// The number of this shard.
     pub(crate) number: usize,
-    /// The durability that data entries need before they count as stored, unless their topic overrides it.
+    /// The durability that data entries need before they count as stored, until their topic's applies.
     pub(crate) required: Durability,
     pub(crate) shards: Shards,
     pub(crate) dirs: Arc<LogDirs>,
@@ -162,6 +163,7 @@ pub(crate) struct Shard {
     pub(super) reconfiguring_reported: usize,
     /// Whether this node may acknowledge unsynced data.
     pub(super) relaxation: Relaxation,
+    pub(super) sync_deadlines: SyncDeadlines,
     /// Set while the node stops, until no group needs this shard.
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
@@ -204,6 +206,7 @@ impl Shard {
             saving_turn: Arc::default(),
             reconfiguring_reported: 0,
             relaxation: Relaxation::default(),
+            sync_deadlines: SyncDeadlines::default(),
             handing_over: None,
             ticks: 0,
             pairs: Pairs::default(),

@@ -20,6 +20,7 @@ mod diverged;
 pub(crate) mod diverged_file;
 mod early;
 pub(crate) mod entries;
+mod flush;
 mod force_election;
 pub(crate) mod future_replica;
 mod hand_over;

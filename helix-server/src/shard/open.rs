@@ -26,6 +26,7 @@ use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::clean_section::opened_section;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
+use crate::shard::flush::Unsynced;
 use crate::shard::life_cycle::{AtDamage, Origin, ReplicaEvent};
 use crate::shard::mailbox::{Damage, WantedPartition};
 use crate::shard::record::{Assignment, Contents, Prepared, TopicSettings};
@@ -383,6 +384,7 @@ impl Shard {
             announced: None,
             confirming: VecDeque::new(),
             min_durability: self.context.required,
+            unsynced: Unsynced::default(),
             stalled: None,
             stage: Stage::Queued,
             aimed_after: Index::ZERO,

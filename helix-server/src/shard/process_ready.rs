@@ -24,7 +24,7 @@ use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::clean_section::CleanSection;
 use crate::shard::Shards;
 use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_section};
-use crate::shard::core::Shard;
+use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_wal};
 use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::ShardMessage;
@@ -112,6 +112,7 @@ impl Shard {
         }
         if let Some(committed) = &ready.membership {
             self.note_lone(group, &committed.membership);
+            self.apply_durability(group);
             self.work.reconfiguring.insert(group);
             if self.may_shrink(group) {
                 self.work.newly_led.insert(group);
@@ -166,13 +167,17 @@ impl Shard {
         let Some(replica) = self.replicas.get_mut(group) else {
             return impossible!("Raft has entries for group {group}, which is not open");
         };
-        let durability = required.max(replica.min_durability);
+        let records = entries.iter().map(offset_count).sum();
+        let durability = replica.unsynced.add(records, required.max(replica.min_durability));
         let show = |part: &[Entry<Command>]| {
             if !part.is_empty() {
                 self.context.env.show(group, &Event::Appended(part));
             }
         };
         let (dir, mut shown) = (self.context.dir(group), 0);
+        if let Some(limit) = replica.unsynced.limits.time.filter(|_| durability == Durability::PageCache) {
+            self.sync_deadlines.add(dir.number, Instant::now(), limit);
+        }
         for (at, entry) in entries.iter().enumerate() {
             let base_offset = match replica.track.append(entry) {
                 Ok(base_offset) => base_offset,
@@ -234,6 +239,18 @@ impl Shard {
         }
         for (dir, positions) in std::mem::take(&mut writes.syncs) {
             self.sync(self.context.dirs.get(dir), positions);
+        }
+        self.begin_due_syncs();
+    }
+
+    /// Begins the syncs for `flush.ms` that can't wait for the next tick.
+    fn begin_due_syncs(&mut self) {
+        if self.sync_deadlines.is_empty() {
+            return;
+        }
+        for dir in self.sync_deadlines.take_through(Instant::now() + TICK) {
+            // No write waits for this sync, and the WAL reports a failed one itself.
+            self.context.dirs.get(dir).append(Vec::new(), helix_wal::Durability::Synced, drop);
         }
     }
 
@@ -548,6 +565,13 @@ impl Shard {
         let kept_bytes = memory.kept_tail_bytes;
         self.raft.set_max_tail_bytes(self.tails.bytes().clamp(kept_bytes / shards, kept_bytes));
         self.raft.trim_tails();
+    }
+}
+
+fn offset_count(entry: &Entry<Command>) -> u64 {
+    match &entry.body {
+        Body::Data(command) => command.offset_count.into(),
+        _ => 0,
     }
 }
 

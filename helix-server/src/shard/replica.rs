@@ -13,6 +13,7 @@ use crate::entry::OffsetTrack;
 use crate::partition::Partition;
 use crate::partition::clean_section::CleanSection;
 use crate::partition::extras::Extras;
+use crate::shard::flush::Unsynced;
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
@@ -47,6 +48,7 @@ pub(super) struct Replica {
     /// The least durability with which this replica stores entries, even if its leader requires less: its
     /// node or its topic guarantees it.
     pub(super) min_durability: Durability,
+    pub(super) unsynced: Unsynced,
     /// Committed entries that cannot be applied until they are repaired.
     pub(super) stalled: Option<CommittedRange>,
     /// As leader: how far the group is on its way to the members that the metadata assigns.

@@ -295,7 +295,9 @@ impl Clusters {
             System::Helix => {
                 let cluster = match self.helix_fsync.take() {
                     Some(running) => running,
-                    None => self.start_helix("helix-fsync", NODES, "fsync", &[removals::helix_setting()])?,
+                    None => {
+                        self.start_helix("helix-fsync", NODES, Some("fsync"), &[removals::helix_setting()])?
+                    }
                 };
                 Ok(ClusterInfo::of(self.helix_fsync.insert(cluster)))
             }
@@ -345,7 +347,7 @@ impl Clusters {
         nodes: u32,
         settings: &[(&str, String)],
     ) -> Result<Cluster, CompareError> {
-        self.start_helix(name, nodes, "replication-only", settings)
+        self.start_helix(name, nodes, None, settings)
     }
 
     /// Kills a node (SIGKILL) of the cluster that [`Clusters::three_nodes`] returns.
@@ -397,8 +399,7 @@ impl Clusters {
     /// Starts the usual cluster, whose nodes have a second listener with TLS.
     fn start_with_tls(&mut self) -> Result<Cluster, CompareError> {
         let certificates = self.certificates()?.display().to_string();
-        let options =
-            self.helix_options(HELIX_FOLDER, NODES, "replication-only", &[removals::helix_setting()]);
+        let options = self.helix_options(HELIX_FOLDER, NODES, None, &[removals::helix_setting()]);
         let mut cluster = Cluster::prepare(options)?;
         for (id, port) in cluster.ids().into_iter().zip(free_ports(NODES as usize)?) {
             let listeners = format!("PLAINTEXT://{},SSL://127.0.0.1:{port}", cluster.kafka_address(id));
@@ -422,7 +423,7 @@ impl Clusters {
         &self,
         name: &str,
         nodes: u32,
-        write_durability: &str,
+        write_durability: Option<&str>,
         settings: &[(&str, String)],
     ) -> Result<Cluster, CompareError> {
         Ok(Cluster::start(self.helix_options(name, nodes, write_durability, settings))?)
@@ -432,14 +433,14 @@ impl Clusters {
         &self,
         name: &str,
         nodes: u32,
-        write_durability: &str,
+        write_durability: Option<&str>,
         settings: &[(&str, String)],
     ) -> ClusterOptions {
         ClusterOptions {
             binary: self.options.binary.clone(),
             directory: self.options.directory.join(name),
             nodes,
-            write_durability: Some(write_durability.into()),
+            write_durability: write_durability.map(str::to_owned),
             settings: settings.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
         }
     }
