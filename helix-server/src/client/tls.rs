@@ -1,17 +1,15 @@
 //! TLS of clients: whom they trust, and the certificate that they show.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, ClientConfig, Error};
 
 use super::error::ClientError;
 use super::settings::Properties;
 use crate::secrets;
 use crate::security::stores::StorePasswords;
+use crate::security::truststore::Truststore;
 use crate::security::{certificate_advice, pem, tls};
 
 /// The configuration of encrypted connections and the authorities that the properties name, if TLS is needed.
@@ -42,13 +40,8 @@ pub(super) fn client_config(
     }
     let provider = tls::provider(&[]);
     let authorities = trusted.map(|store| store.authorities(&passwords)).transpose()?;
-    let roots = Arc::new(roots(authorities.clone())?);
+    let verifier = truststore(authorities.clone())?.for_servers(checks_names);
     let usage = |error: &dyn std::fmt::Display| ClientError::Usage(format!("TLS: {error}"));
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
-        .build()
-        .map_err(|error| usage(&error))?;
-    let verifier: Arc<dyn ServerCertVerifier> =
-        if checks_names { verifier } else { Arc::new(AnyName(verifier)) };
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| usage(&error))?
@@ -117,62 +110,15 @@ impl Store {
 }
 
 /// These authorities, or else those of this machine.
-fn roots(authorities: Option<Vec<CertificateDer<'static>>>) -> Result<RootCertStore, ClientError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(
-        authorities.unwrap_or_else(crate::security::http_client::system_authorities),
-    );
-    if roots.is_empty() {
+fn truststore(authorities: Option<Vec<CertificateDer<'static>>>) -> Result<Truststore, ClientError> {
+    let store =
+        Truststore::of_readable(authorities.unwrap_or_else(crate::security::http_client::system_authorities));
+    if store.is_empty() {
         let text =
             "there is no authority to trust: set ssl.truststore.location to a truststore or a PEM file";
         return Err(ClientError::Usage(text.to_owned()));
     }
-    Ok(roots)
-}
-
-/// Accepts the certificates of trusted authorities for every host name.
-#[derive(Debug)]
-struct AnyName(Arc<WebPkiServerVerifier>);
-
-impl ServerCertVerifier for AnyName {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        // The name is checked last, so everything else is right if it is wrong.
-        match self.0.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
+    Ok(store)
 }
 
 /// The error of TLS behind an error of the connection.

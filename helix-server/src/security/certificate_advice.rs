@@ -4,6 +4,8 @@ use std::io;
 
 use rustls::{CertificateError, Error};
 
+use super::truststore::NoAuthority;
+
 /// Issues a certificate that is good for clients, listeners and nodes.
 pub(crate) const REISSUE: &str = "reissue it with `openssl req -x509 -days 365 -key tls.key -subj /CN=NAME \
     -CA ca.crt -CAkey ca.key -addext basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST \
@@ -17,6 +19,9 @@ pub(crate) fn of(error: &Error) -> Option<String> {
         CertificateError::InvalidPurpose => "its extended key usage does not allow this use".to_owned(),
         CertificateError::InvalidPurposeContext { required, .. } => {
             format!("its extended key usage does not allow {required}")
+        }
+        CertificateError::Other(other) if other.0.is::<NoAuthority>() => {
+            return Some(format!("the certificate is refused: {NoAuthority}"));
         }
         // The library passes these on without a type of their own.
         CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {

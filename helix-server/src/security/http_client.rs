@@ -6,12 +6,13 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
+use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::http_connection::{Body, HttpError, Limits, Stream, other, send_once, text_body};
+use super::truststore::Truststore;
 use super::{certificate_advice, host, tls};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -105,17 +106,17 @@ impl HttpCall<'_> {
     }
 
     fn client_config(&self) -> Result<ClientConfig, HttpError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(system_authorities());
-        roots.add_parsable_certificates(self.authorities.iter().cloned());
-        if roots.is_empty() {
+        let store =
+            Truststore::of_readable(system_authorities().into_iter().chain(self.authorities.iter().cloned()));
+        if store.is_empty() {
             return Err(other(
                 "the system trusts no authority: install ca-certificates, or set SSL_CERT_FILE",
             ));
         }
         let builder =
             ClientConfig::builder_with_provider(tls::provider(&[])).with_safe_default_protocol_versions();
-        Ok(builder.map_err(other)?.with_root_certificates(roots).with_no_client_auth())
+        let builder = builder.map_err(other)?.dangerous();
+        Ok(builder.with_custom_certificate_verifier(store.for_servers(true)).with_no_client_auth())
     }
 }
 

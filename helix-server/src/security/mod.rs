@@ -5,6 +5,7 @@ pub mod acl;
 pub(crate) mod address_limits;
 pub(crate) mod audience;
 pub mod authorizer;
+pub mod certificate;
 pub(crate) mod certificate_advice;
 pub mod host;
 pub(crate) mod http_client;
@@ -25,4 +26,7 @@ pub mod stand_in;
 pub(crate) mod stores;
 pub mod subject;
 pub mod tls;
+pub(crate) mod truststore;
+#[cfg(test)]
+mod truststore_tests;
 pub mod users;

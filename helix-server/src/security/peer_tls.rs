@@ -3,10 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 
 use super::tls::{self, Contents, Followed, TlsError, client_config, server_config};
@@ -116,17 +113,13 @@ fn check_as_others_do(
     let own = tls::check_own(&files.key_store, &chain, now_s)?;
     let (certificate, issuers) = (&chain[0], &chain[1..]);
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s.max(own.valid_s.start)));
-    let mut roots = tls::authorities(files, contents)?;
+    let mut store = tls::truststore(files, contents)?;
     if own.is_self_signed {
         // Only the other nodes have to trust such a certificate.
-        roots.add(certificate.clone()).map_err(|error| unusable(&error))?;
+        store.add(certificate.clone()).map_err(|error| unusable(&error))?;
     }
-    let (roots, provider) = (Arc::new(roots), tls::provider(&[]));
-    let as_client =
-        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build();
-    let as_server = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
-    let (as_client, as_server) =
-        (as_client.map_err(|error| unusable(&error))?, as_server.map_err(|error| unusable(&error))?);
+    let as_client = store.clone().for_clients(true).map_err(|error| unusable(&error))?;
+    let as_server = store.for_servers(true);
     let verified = as_client.verify_client_cert(certificate, issuers, now).and_then(|_| match name {
         Some(name) => as_server.verify_server_cert(certificate, issuers, name, &[], now).map(drop),
         None => Ok(()),

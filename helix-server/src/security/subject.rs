@@ -61,7 +61,8 @@ impl Subject {
 }
 
 /// The items of a sequence or a set, in the order of their encoding.
-fn items(list: AnyRef<'_>, tag: Tag) -> der::Result<Vec<AnyRef<'_>>> {
+/// The members of a sequence or a set.
+pub(super) fn items(list: AnyRef<'_>, tag: Tag) -> der::Result<Vec<AnyRef<'_>>> {
     list.tag().assert_eq(tag)?;
     let (mut reader, mut items) = (SliceReader::new(list.value())?, Vec::new());
     while !reader.is_finished() {

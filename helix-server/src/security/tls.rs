@@ -7,25 +7,25 @@ use std::{fmt, io};
 use arc_swap::ArcSwap;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use thiserror::Error;
 use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::ExtendedKeyUsage;
 
+use super::certificate::SERVER_AUTH;
 use super::certificate_advice::{REISSUE, explained};
 use super::pem;
 use super::stores::StorePasswords;
 use super::subject::Subject;
+use super::truststore::Truststore;
 use crate::config::listeners::{ClientAuth, TlsFiles};
 use crate::secrets;
 
 /// How much the clock of an authority may be ahead.
 const CLOCK_SKEW_S: u64 = 300;
-const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const ANY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
 /// The files of a TLS listener can't be used.
@@ -296,35 +296,34 @@ pub(super) fn client_config(files: &TlsFiles, contents: &Contents) -> Result<Cli
     ClientConfig::builder_with_provider(provider(&files.cipher_suites))
         .with_protocol_versions(&versions(files))
         .map_err(|error| unusable(path, &error))?
-        .with_root_certificates(authorities(files, contents)?)
+        .dangerous()
+        .with_custom_certificate_verifier(truststore(files, contents)?.for_servers(true))
         .with_client_auth_cert(pem::certificates(&contents.certificates), private_key(path, contents)?)
         .map_err(|error| unusable(path, &error))
 }
 
-/// The authorities that sign the certificates of the other side.
-pub(super) fn authorities(files: &TlsFiles, contents: &Contents) -> Result<RootCertStore, TlsError> {
+/// Whom the other side's certificate must come from.
+pub(super) fn truststore(files: &TlsFiles, contents: &Contents) -> Result<Truststore, TlsError> {
     let path = files.trust_store.as_ref().unwrap_or(&files.key_store);
-    let mut roots = RootCertStore::empty();
-    for authority in pem::certificates(contents.authorities.as_deref().unwrap_or_default()) {
-        roots.add(authority).map_err(|error| unusable(path, &error))?;
+    let mut store = Truststore::new();
+    for certificate in pem::certificates(contents.authorities.as_deref().unwrap_or_default()) {
+        store.add(certificate).map_err(|error| unusable(path, &error))?;
     }
-    if roots.is_empty() {
+    if store.is_empty() {
         return Err(TlsError::Missing { path: within(path, "ca.crt"), what: "certificate" });
     }
-    Ok(roots)
+    Ok(store)
 }
 
 fn verifier(files: &TlsFiles, contents: &Contents) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
     if files.client_auth == ClientAuth::None {
         return Ok(None);
     }
-    let roots = Arc::new(authorities(files, contents)?);
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, provider(&[]));
-    let builder = match files.client_auth {
-        ClientAuth::Required => builder,
-        _ => builder.allow_unauthenticated(),
-    };
-    builder.build().map(Some).map_err(|error| unusable(&files.key_store, &error))
+    let is_required = files.client_auth == ClientAuth::Required;
+    truststore(files, contents)?
+        .for_clients(is_required)
+        .map(Some)
+        .map_err(|error| unusable(&files.key_store, &error))
 }
 
 /// The subject of a certificate, as Java writes it.

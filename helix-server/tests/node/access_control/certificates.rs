@@ -148,3 +148,63 @@ async fn the_log_says_why_a_clients_certificate_is_refused() {
     let line = server.logs("no TLS connection").await;
     assert!(line.contains("CA:TRUE") && line.contains("openssl req"), "{line}");
 }
+
+/// Makes `NAME.pem` with a key and a certificate, and `NAME.crt`. Without extensions it has version 1.
+fn issue(server: &Server, name: &str, by: &str, extensions: &str) {
+    let signer =
+        if by == name { format!("-key {name}.key") } else { format!("-CA {by}.crt -CAkey {by}.key") };
+    let usual = format!("openssl x509 -req -in request {signer} -out {name}.crt");
+    let sign = match extensions {
+        // From 3.2 on, OpenSSL makes version 1 only on request.
+        "" => format!("openssl req -x509v1 -in request {signer} -out {name}.crt || {usual}"),
+        _ => format!("echo {extensions} >extensions; {usual} -extfile extensions"),
+    };
+    let script = format!(
+        "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -keyout {name}.key \
+         -out request; {sign}; cat {name}.key {name}.crt >{name}.pem"
+    );
+    run(Command::new("sh").args(["-ec", &script]).current_dir(server.path()), "").ok();
+}
+
+#[tokio::test]
+async fn only_the_authorities_of_a_truststore_vouch_for_others() {
+    const HOST: &str = "subjectAltName=IP:127.0.0.1";
+    let mut server = Server::new();
+    for (name, by, extensions) in [
+        ("node", "node", HOST),
+        ("old-root", "old-root", ""),
+        ("old-client", "old-root", ""),
+        ("bob", "bob", "basicConstraints=CA:FALSE"),
+        ("by-old-root", "old-root", HOST),
+        ("by-old-client", "old-client", HOST),
+        ("by-bob", "bob", HOST),
+    ] {
+        issue(&server, name, by, extensions);
+    }
+    let list = |server: &Server, names: &[&str]| {
+        let read = |name| std::fs::read_to_string(server.path().join(format!("{name}.crt"))).unwrap();
+        server.write("listed", &String::from_iter(names.iter().map(read)));
+    };
+    let connects = |server: &Server, name: &str| {
+        let stores = format!("ssl.truststore.location=node.crt\nssl.keystore.location={name}.pem");
+        server.write("client", &format!("security.protocol=SSL\n{stores}"));
+        server.run("topics list")
+    };
+    list(&server, &["old-root", "old-client", "bob"]);
+    server.start(&CERTIFICATES.replacen("=tls", "=node.pem", 1).replace("=tls", "=listed")).await;
+    connects(&server, "bob").ok();
+    connects(&server, "by-old-root").ok();
+    connects(&server, "by-bob").error();
+    connects(&server, "by-old-client").error();
+    server.logs("that is no authority").await;
+
+    let as_peer = |name: &str| {
+        server.check(&format!(
+            "listen=127.0.0.1:{{0}}\ndata-dir=peer\npeers=1@127.0.0.1:{{1}},2@127.0.0.2:{{1}}\nhelix.peer.security=tls\n\
+             helix.peer.ssl.keystore.location={name}.pem\nhelix.peer.ssl.truststore.location=listed\n"
+        ))
+    };
+    assert!(as_peer("by-bob").error().contains("that is no authority"));
+    list(&server, &["by-bob"]);
+    as_peer("by-bob").ok();
+}
