@@ -62,6 +62,8 @@ pub use broker::via_store::fuzzed::read_references;
 #[doc(hidden)]
 pub use cluster::health::read_health_report;
 #[doc(hidden)]
+pub use config::jaas::read_jaas;
+#[doc(hidden)]
 pub use console::{SimulatedSessions, prepare_search, search_record};
 #[doc(hidden)]
 pub use coordinator::subjects::fuzzed::LocalRegistry;

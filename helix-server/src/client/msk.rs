@@ -159,7 +159,7 @@ mod tests {
         let path = file.path().to_str().unwrap();
         let variables = Variables::new([("AWS_SHARED_CREDENTIALS_FILE", path), ("AWS_REGION", "us-east-2")]);
         let signer = |broker: &str, has_tls, jaas| {
-            Signer::new(&[broker.parse().unwrap()], has_tls, &Jaas::parse(jaas), &variables)
+            Signer::new(&[broker.parse().unwrap()], has_tls, &Jaas::parse(jaas).unwrap(), &variables)
         };
         for (broker, region) in [
             ("boot-a.c1.kafka-serverless.eu-west-1.amazonaws.com:9098", "eu-west-1"),
@@ -174,7 +174,7 @@ mod tests {
                 assert!(url.contains(&format!("Credential={id}%2F")) && url.contains(region), "{url}");
             }
         }
-        assert!(signer("broker.example:9098", false, "").err().unwrap().contains("SASL_SSL"));
+        assert!(signer("broker.example:9098", false, "M required;").err().unwrap().contains("SASL_SSL"));
         assert!(signer("broker.example:9098", true, "M required awsRoleArn=\"a\";").is_err());
     }
 }

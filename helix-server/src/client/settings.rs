@@ -12,7 +12,7 @@ use super::msk::{self, Signer};
 use super::tls;
 use super::token::TokenSource;
 use crate::config::jaas::Jaas;
-use crate::config::{HostPort, read_properties};
+use crate::config::{Given, HostPort, read_properties};
 use crate::ordered::CollectOrdered;
 use crate::secrets;
 use crate::security::login::Mechanism;
@@ -83,14 +83,14 @@ pub(crate) struct Secrets {
 
 /// The properties of a client. Those that are still there in the end are not supported.
 pub(super) struct Properties {
-    values: BTreeMap<String, String>,
+    values: BTreeMap<String, Given>,
 }
 
 impl Properties {
     fn read(file: Option<&Path>) -> Result<Self, ClientError> {
         let Some(file) = file else { return Ok(Self { values: BTreeMap::new() }) };
         let given = read_properties(file).map_err(|error| ClientError::Usage(error.to_string()))?;
-        Ok(Self { values: given.into_iter().map(|given| (given.name, given.value)).collect_map() })
+        Ok(Self { values: given.into_iter().map(|given| (given.name.clone(), given)).collect_map() })
     }
 
     /// The value of a property, unless it is empty.
@@ -105,7 +105,15 @@ impl Properties {
 
     /// The value of a property, which may be empty.
     pub(super) fn take_set(&mut self, name: &str) -> Option<String> {
-        self.values.remove(name)
+        self.values.remove(name).map(|given| given.value)
+    }
+
+    /// As in Kafka, only a login needs a valid line.
+    fn take_jaas(&mut self, is_needed: bool) -> Result<Jaas, ClientError> {
+        let given =
+            self.values.remove("sasl.jaas.config").filter(|given| is_needed && !given.value.is_empty());
+        let jaas = given.as_ref().map(Jaas::of).transpose();
+        jaas.map(Option::unwrap_or_default).map_err(|error| ClientError::Usage(error.to_string()))
     }
 
     /// Fails at a property about access that would be ignored. Other properties tune clients in Java.
@@ -117,7 +125,7 @@ impl Properties {
                     .any(|java| name.starts_with(java))
                 && !IMPLIED.contains(&name)
         };
-        match self.values.iter().find(|(name, value)| is_about_access(name) && !value.is_empty()) {
+        match self.values.iter().find(|(name, given)| is_about_access(name) && !given.value.is_empty()) {
             Some((name, _)) => {
                 Err(ClientError::Usage(format!("{name}: unknown or not supported; remove it")))
             }
@@ -196,7 +204,7 @@ fn login(
     let handlers = ["sasl.login.callback.handler.class", "sasl.client.callback.handler.class"];
     let uses_iam = names_iam
         || handlers.iter().filter_map(|it| properties.take(it)).any(|it| it.ends_with(msk::HANDLER));
-    let jaas = properties.take("sasl.jaas.config").map(|text| Jaas::parse(&text)).unwrap_or_default();
+    let jaas = properties.take_jaas(is_needed)?;
     // The names of librdkafka.
     let user = jaas.option("username").or(properties.take("sasl.username"));
     let password = jaas.option("password").or(properties.take("sasl.password")).or(secrets.password);
@@ -283,6 +291,11 @@ mod tests {
         let missing = login(&format!("{jaas};"), None).err().unwrap();
         assert!(missing.contains(PASSWORD_VARIABLE), "{missing}");
         assert!(login("", None).err().unwrap().contains("no user"));
+        let broken = login(&format!("{jaas} password=\"s\"ecret\";"), None).err().unwrap();
+        assert!(
+            broken.contains(":3: sasl.jaas.config: its option 3") && !broken.contains("ecret"),
+            "{broken}"
+        );
     }
 
     #[test]

@@ -1,123 +1,232 @@
-//! Reads `sasl.jaas.config`, in which Kafka's brokers and Java clients have their logins.
+//! Reads `sasl.jaas.config`, in which Kafka's brokers and Java clients have their logins. It accepts what Kafka
+//! accepts. Any word of a broken line may be a part of a password, so errors quote none.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+use super::error::ConfigError;
+use super::given::Given;
+
+const FLAGS: [&str; 4] = ["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"];
 
 /// `MODULE required name="value" ...;`
 #[derive(Default)]
 pub(crate) struct Jaas {
     /// The class of the login module, without its package.
     pub(crate) module: String,
+    /// Each name once, with its last value.
     pub(crate) options: Vec<(String, String)>,
-    /// How many options precede the end of the first module, if it has one.
-    of_first_module: Option<usize>,
 }
 
 impl Jaas {
-    pub(crate) fn parse(text: &str) -> Self {
-        let mut jaas = Self::default();
-        let mut rest = without_leading_comments(text);
-        let class = rest.split_whitespace().next().unwrap_or_default();
-        class.rsplit('.').next().unwrap_or_default().clone_into(&mut jaas.module);
-        while !rest.is_empty() {
-            if let Some(after) = rest.strip_prefix(';') {
-                jaas.of_first_module.get_or_insert(jaas.options.len());
-                rest = after;
-            } else {
-                let (name, after) = word(rest, &[';', '=', '/']);
-                rest = without_leading_comments(after);
-                if let Some(after) = rest.strip_prefix('=') {
-                    let (value, after) = word(without_block_comments(after), &[';']);
-                    jaas.options.push((name, value));
-                    rest = after;
-                }
-            }
-            rest = without_leading_comments(rest);
-        }
-        jaas
+    /// Reads the value of a property.
+    pub(crate) fn of(given: &Given) -> Result<Self, ConfigError> {
+        Self::parse(&given.value)
+            .map_err(|reason| ConfigError::Refused { place: given.place.clone(), reason })
     }
 
-    /// The names and passwords in the first module's options `user_NAME`.
+    /// Checks a line from which Helix reads nothing. Kafka's config providers may supply a whole line.
+    pub(super) fn check_unused(given: &Given) -> Result<(), ConfigError> {
+        let line = given.value.trim();
+        if line.starts_with("${") && line.ends_with('}') { Ok(()) } else { Self::of(given).map(drop) }
+    }
+
+    /// Fails with what to correct.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut tokens = Tokens(text.chars().peekable());
+        let class = match (tokens.next(), tokens.next()) {
+            (Some(Token::Text(class)), Some(Token::Text(flag)))
+                if !class.is_empty() && FLAGS.contains(&flag.to_uppercase().as_str()) =>
+            {
+                class
+            }
+            _ => return Err("it must begin with a login module and `required`".to_owned()),
+        };
+        let module = class.rsplit('.').next().unwrap_or_default().to_owned();
+        let mut jaas = Self { module, options: Vec::new() };
+        for number in 1_usize.. {
+            let name = tokens.next().ok_or(
+                "it doesn't end with `;`: add that, or check its quotes. Outside quotes, a `/` begins a comment, \
+                 which includes all continued lines",
+            )?;
+            if name == Token::Sign(';') {
+                break;
+            }
+            let (Some(Token::Sign('=')), Some(Token::Text(value))) = (tokens.next(), tokens.next()) else {
+                return Err(not_an_option(number));
+            };
+            if let Token::Text(name) = name {
+                jaas.options.retain(|(known, _)| *known != name);
+                jaas.options.push((name, value));
+            }
+        }
+        match tokens.next() {
+            Some(_) => {
+                Err("it continues after its `;`, but may have only one login module: keep `;` for the end"
+                    .to_owned())
+            }
+            None => Ok(jaas),
+        }
+    }
+
+    /// The names and passwords in the options `user_NAME`.
     pub(crate) fn users(&self) -> Vec<(String, String)> {
-        let options = self.options.iter().take(self.of_first_module.unwrap_or(usize::MAX));
         let user = |(name, password): &(String, String)| {
             Some((name.strip_prefix("user_")?.to_owned(), password.clone()))
         };
-        options.filter_map(user).collect()
+        self.options.iter().filter_map(user).collect()
     }
 
     pub(crate) fn option(&self, name: &str) -> Option<String> {
-        self.options.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.clone())
+        self.options.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
     }
 }
 
-/// Skips spaces and comments. For Java, one slash is enough to begin a comment that ends with the line.
-fn without_leading_comments(mut text: &str) -> &str {
-    loop {
-        text = text.trim_start();
-        let Some(comment) = text.strip_prefix('/') else { return text };
-        let end = match comment.strip_prefix('*') {
-            Some(block) => block.split_once("*/"),
-            None => comment.split_once(['\n', '\r']),
-        };
-        text = end.map_or("", |(_, after)| after);
-    }
+/// Reads any text as a line, for the fuzzer.
+pub fn read_jaas(text: &str) {
+    drop(Jaas::parse(text));
 }
 
-/// A value may begin with a slash, so only this kind of comment can precede it.
-fn without_block_comments(mut text: &str) -> &str {
-    while let Some((_, after)) = text.trim_start().strip_prefix("/*").and_then(|it| it.split_once("*/")) {
-        text = after;
-    }
-    text.trim_start()
+fn not_an_option(number: usize) -> String {
+    format!(
+        "its option {number} is not NAME=\"VALUE\": check it and the one before. A comment is /* ... */, not `#`. \
+         A quote in a value is \\\", or \\\\\" in a properties file"
+    )
 }
 
-/// The word at the start of `text`, and what follows it. Without quotes, a space or one of `ends` ends it.
-fn word<'a>(text: &'a str, ends: &[char]) -> (String, &'a str) {
-    let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''));
-    let Some(quote) = quote else {
-        let end = text.find(|c: char| c.is_whitespace() || ends.contains(&c)).unwrap_or(text.len());
-        return (text[..end].to_owned(), &text[end..]);
-    };
-    let mut value = String::new();
-    let mut letters = text[1..].char_indices();
-    while let Some((at, letter)) = letters.next() {
-        match letter {
-            '\\' => value.extend(letters.next().map(|(_, escaped)| escaped)),
-            _ if letter == quote => return (value, &text[1 + at + 1..]),
-            _ => value.push(letter),
+#[derive(PartialEq, Eq)]
+enum Token {
+    /// A word, or what is between quotes.
+    Text(String),
+    Sign(char),
+}
+
+/// Splits a line like Java's `StreamTokenizer` with Kafka's settings.
+struct Tokens<'a>(Peekable<Chars<'a>>);
+
+impl Iterator for Tokens<'_> {
+    type Item = Token;
+
+    fn next(&mut self) -> Option<Token> {
+        loop {
+            match self.0.next()? {
+                '\0'..=' ' => {}
+                '/' => self.skip_comment(),
+                quote @ ('"' | '\'') => return Some(Token::Text(self.quoted(quote))),
+                first if is_of_words(first) => {
+                    let rest = std::iter::from_fn(|| self.0.next_if(|it| is_of_words(*it)));
+                    return Some(Token::Text(std::iter::once(first).chain(rest).collect()));
+                }
+                sign => return Some(Token::Sign(sign)),
+            }
         }
     }
-    (value, "")
+}
+
+impl Tokens<'_> {
+    /// One slash is enough to begin a comment that ends with the line.
+    fn skip_comment(&mut self) {
+        if self.0.next_if_eq(&'*').is_none() {
+            while self.0.next_if(|it| !is_line_end(*it)).is_some() {}
+            return;
+        }
+        while let Some(letter) = self.0.next() {
+            if letter == '*' && self.0.next_if_eq(&'/').is_some() {
+                return;
+            }
+        }
+    }
+
+    /// The end of a line closes a quote too.
+    fn quoted(&mut self, quote: char) -> String {
+        let mut text = String::new();
+        while let Some(letter) = self.0.next().filter(|it| *it != quote && !is_line_end(*it)) {
+            text.extend(if letter == '\\' { self.escaped() } else { Some(letter) });
+        }
+        text
+    }
+
+    fn escaped(&mut self) -> Option<char> {
+        Some(match self.0.next()? {
+            'a' => '\u{7}',
+            'b' => '\u{8}',
+            'f' => '\u{c}',
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'v' => '\u{b}',
+            first @ '0'..='7' => {
+                // An octal number ends before it would exceed a byte.
+                let more = std::iter::from_fn(|| self.0.next_if(|it| it.is_digit(8)));
+                let digits = std::iter::once(first).chain(more).take(if first <= '3' { 3 } else { 2 });
+                char::from(digits.fold(0_u8, |code, digit| code * 8 + (digit as u8 - b'0')))
+            }
+            other => other,
+        })
+    }
+}
+
+fn is_of_words(letter: char) -> bool {
+    !matches!(letter, '\0'..=' ' | ';' | '=' | '/' | '"' | '\'' | '\u{81}'..='\u{9f}')
+}
+
+fn is_line_end(letter: char) -> bool {
+    matches!(letter, '\n' | '\r')
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> (Option<String>, Option<String>) {
-        let jaas = Jaas::parse(text);
-        (jaas.option("username"), jaas.option("password"))
-    }
-
     #[test]
-    fn users_in_comments_and_later_modules_do_not_count() {
-        let text = "/* old */ a.M required user_a=\"1//\" /* user_b=\"2\" */ \"user_c@d\"='3' // user_e=\"4\"\n\
-                    user_f=5; N required user_g=\"6\";";
-        let jaas = Jaas::parse(text);
+    fn users_in_comments_do_not_count_and_the_last_password_does() {
+        let text = "/* old */ a.M Required user_f=old user_a=\"1//\" /* user_b=\"2\" **/ \"user_c@d\"='3' \
+                    // user_e=\"4\"\n#user_g=6 user_f=5; / the end";
+        let jaas = Jaas::parse(text).unwrap();
         let expected = [("a", "1//"), ("c@d", "3"), ("f", "5")].map(|(a, b)| (a.to_owned(), b.to_owned()));
         assert_eq!((jaas.module.as_str(), jaas.users()), ("M", expected.to_vec()));
     }
 
     #[test]
-    fn user_and_password_are_found() {
-        let pair = |user: &str, password: &str| (Some(user.to_owned()), Some(password.to_owned()));
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required";
-        assert_eq!(
-            parsed(&format!("{module} username=\"alice\" password=\"a=b; c\";")),
-            pair("alice", "a=b; c")
-        );
-        assert_eq!(parsed(&format!("{module}\n password='p' username = bob;")), pair("bob", "p"));
-        assert_eq!(parsed(r#"M required username="a\"b" password="\\";"#), pair("a\"b", "\\"));
-        assert_eq!(parsed("M required username=\"alice\";"), (Some("alice".to_owned()), None));
-        assert_eq!(parsed("M required username=/a password= /*x*/ 'p';"), pair("/a", "p"));
-        assert_eq!(parsed("nothing"), (None, None));
+    fn values_are_read_as_in_java() {
+        for (written, value) in [
+            (r#""a=b; c""#, "a=b; c"),
+            (r#" /*x*/ 'a"b'"#, "a\"b"),
+            (r#""a\"b\\""#, "a\"b\\"),
+            (r#""\t\n\a\v\q""#, "\t\n\u{7}\u{b}q"),
+            (r#""\1011\477\08\377""#, "A1'7\u{0}8ÿ"),
+            ("12.5-ö#\\t", "12.5-ö#\\t"),
+            ("a/b\n", "a"),
+            ("\"open\n", "open"),
+            ("\"\"", ""),
+        ] {
+            let jaas = Jaas::parse(&format!("M optional\n password ={written};")).unwrap();
+            assert_eq!(jaas.option("password").as_deref(), Some(value), "{written}");
+        }
+    }
+
+    #[test]
+    fn what_kafka_refuses_is_refused_without_a_word_of_it() {
+        for (text, reason) in [
+            ("/* nothing */", "must begin"),
+            ("M;", "must begin"),
+            ("M hunter user_a=1;", "must begin"),
+            ("M user_a=hunter;", "must begin"),
+            ("M required user_a=hunter", "doesn't end"),
+            ("M required user_a=\"hunter;", "doesn't end"),
+            ("M required user_a=1 // user_b=hunter user_c=3;", "doesn't end"),
+            ("M required user_a=1 /* user_b=hunter;", "doesn't end"),
+            ("M required user_a=/hunter;", "option 1"),
+            ("M required user_a=;", "option 1"),
+            ("M required user_a=1 # user_b=hunter;", "option 2"),
+            ("M required user_a=\"s\"hunter\" user_b=\"2\";", "option 2"),
+            ("M required user_a=hunter==;", "option 2"),
+            ("M required user_a=1; user_b=hunter;", "continues"),
+            ("M required;;", "continues"),
+            ("M required; N required;", "continues"),
+        ] {
+            let error = Jaas::parse(text).err().unwrap();
+            assert!(error.contains(reason) && !error.contains("hunter"), "{text}: {error}");
+        }
     }
 }

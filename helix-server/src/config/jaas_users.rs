@@ -49,7 +49,7 @@ impl JaasUsers {
         let is_enabled = is_enabled.transpose()?;
         let has_plain = listener.protocol.has_login() && listener.mechanisms.contains(&Mechanism::Plain);
         let Some(given) = has_plain.then(|| properties.find_own(PROPERTY)).flatten() else { return Ok(()) };
-        let jaas = Jaas::parse(&given.value);
+        let jaas = Jaas::of(given)?;
         super::java_security::check_module(given, &jaas)?;
         let users = if jaas.module == "PlainLoginModule" { jaas.users() } else { Vec::new() };
         if is_enabled != Some(false) && !users.is_empty() {

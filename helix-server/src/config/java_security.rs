@@ -39,6 +39,11 @@ impl Protection<'_> {
         if secured.is_empty() && !(is_peer_protocol && self.has_open_peers) {
             return None;
         }
+        if given.name.ends_with("sasl.jaas.config")
+            && let Err(error) = Jaas::check_unused(given)
+        {
+            return Some(Err(error));
+        }
         if is_peer_protocol || self.controllers.iter().any(|name| is_named(name)) {
             let why = "helix.peer.security protects the connections between nodes";
             return Some(if self.has_open_peers { refused(OPEN_PEERS) } else { ignored(why) });
@@ -61,7 +66,7 @@ pub(super) fn check_module(given: &Given, jaas: &Jaas) -> Result<(), ConfigError
 }
 
 fn jaas(given: &Given) -> Result<Note, ConfigError> {
-    let jaas = Jaas::parse(&given.value);
+    let jaas = Jaas::of(given)?;
     check_module(given, &jaas)?;
     Ok(match !jaas.users().is_empty() {
         true => Note::warning(format!(

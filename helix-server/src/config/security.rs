@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::error::ConfigError;
 use super::given::Given;
+use super::jaas::Jaas;
 use super::listeners::{ClientAuth, InlinePem, OauthConfig, TlsFiles};
 use super::note::Note;
 use super::units::Quantity;
@@ -232,6 +233,25 @@ impl<'a> ListenerProperties<'a> {
         given.value.trim().parse().map_err(|_| bad_value(given, "a whole number".to_owned()))
     }
 
+    fn oauth_flag(&mut self, name: &str) -> Result<bool, ConfigError> {
+        let Some(given) = self.find_oauth(name) else { return Ok(false) };
+        read_word(given.value.trim(), &[("true", true), ("false", false)])
+            .map_err(|expected| bad_value(given, expected))
+    }
+
+    /// An issuer that is named is checked, whatever else is set.
+    fn issuer(&mut self, place: &Given) -> Result<Option<String>, ConfigError> {
+        let is_optional = self.oauth_flag("sasl.oauthbearer.allow.unverified.issuer")?;
+        let issuer = self.find_oauth("sasl.oauthbearer.expected.issuer");
+        if issuer.is_none() && !is_optional {
+            let missing = "tokens of every issuer with the same keys would be accepted, such as other tenants: set \
+                 sasl.oauthbearer.expected.issuer to the claim `iss` of your tokens, or, to accept them all, \
+                 sasl.oauthbearer.allow.unverified.issuer=true";
+            return Err(refused(place, missing));
+        }
+        Ok(issuer.map(|given| given.value.trim().to_owned()))
+    }
+
     /// Which tokens are accepted.
     pub(super) fn oauth(&mut self, place: &Given) -> Result<OauthConfig, ConfigError> {
         if let Some(given) = self.find_oauth("sasl.server.callback.handler.class")
@@ -242,7 +262,7 @@ impl<'a> ListenerProperties<'a> {
                 "Helix checks tokens by the rules of OAuthBearerValidatorCallbackHandler alone",
             ));
         }
-        let _names_only_the_mechanism = self.find("oauthbearer.sasl.jaas.config");
+        self.find("oauthbearer.sasl.jaas.config").map_or(Ok(()), Jaas::check_unused)?;
         let text = |given: &Given| given.value.trim().to_owned();
         let Some(keys_url) = self.find_oauth("sasl.oauthbearer.jwks.endpoint.url") else {
             let missing = "OAUTHBEARER needs the keys of your identity provider: set sasl.oauthbearer.jwks.endpoint.url";
@@ -255,11 +275,7 @@ impl<'a> ListenerProperties<'a> {
             ));
         }
         let keys_url = text(keys_url);
-        let any_audience = match self.find_oauth("helix.sasl.oauthbearer.any.audience") {
-            Some(given) => read_word(given.value.trim(), &[("true", true), ("false", false)])
-                .map_err(|expected| bad_value(given, expected))?,
-            None => false,
-        };
+        let any_audience = self.oauth_flag("helix.sasl.oauthbearer.any.audience")?;
         let audiences = self.find_oauth("sasl.oauthbearer.expected.audience").map(text).unwrap_or_default();
         let audiences: Vec<String> =
             audiences.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect();
@@ -268,7 +284,7 @@ impl<'a> ListenerProperties<'a> {
                  your identity provider serves nothing but this cluster, helix.sasl.oauthbearer.any.audience=true";
             return Err(refused(place, missing));
         }
-        let issuer = self.find_oauth("sasl.oauthbearer.expected.issuer").map(text);
+        let issuer = self.issuer(place)?;
         let user_claim = self.find_oauth("sasl.oauthbearer.sub.claim.name").map(text);
         Ok(OauthConfig {
             keys_url,

@@ -1,5 +1,6 @@
-//! What access control reads besides logins: subjects, PEM, stores, mapping rules, hosts, providers' keys.
+//! What access control reads besides logins: subjects, PEM, stores, JAAS, mapping rules, hosts, providers' keys.
 
+use helix_server::security::certificate::Certificate;
 use helix_server::security::principal_rules::PrincipalRules;
 use helix_server::security::subject::Subject;
 use helix_server::security::{host, jwks, pem};
@@ -16,7 +17,9 @@ fn run(input: &[u8]) {
     let text = String::from_utf8_lossy(rest);
     let most_bytes = 256 * input.len() + (64 << 10);
     match kind {
-        0 => drop(within(most_bytes, || Subject::of_certificate(rest))),
+        0 => drop(within(most_bytes, || {
+            (Subject::of_certificate(rest), Certificate::read(rest).map(|it| it.is_authority()))
+        })),
         1 => drop(within(most_bytes, || Subject::of_name(rest))),
         2 => drop(within(most_bytes, || (pem::certificates(rest), pem::private_key(rest)))),
         3 => drop(within(most_bytes, || jwks::read_keys(rest))),
@@ -27,6 +30,7 @@ fn run(input: &[u8]) {
             ),
         },
         6 => helix_server::open_stores(rest),
+        7 => within(most_bytes, || helix_server::read_jaas(&text)),
         _ => {
             let subject = Subject { name: r"CN=a\=b".to_owned(), alias: "CN=a=b".to_owned() };
             if let Ok(rules) = PrincipalRules::parse(&format!("RULE:CN=(.*)/{text}/")) {
@@ -52,5 +56,6 @@ fn seeds() -> Vec<Vec<u8>> {
         include_bytes!("../../stores/node-3des.pem"),
     ];
     let inputs = (0..).zip(inputs).chain(stores.map(|store| (6, store.to_vec())));
+    let inputs = inputs.chain([(7, br#"a.M required /* old */ user_a="\101\t" b='c' d=e; // end"#.to_vec())]);
     inputs.map(|(kind, input)| [vec![kind], input].concat()).collect()
 }

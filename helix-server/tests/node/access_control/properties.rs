@@ -117,3 +117,19 @@ fn a_mistyped_kind_of_principal_gets_no_rule() {
         assert!(Server::new().run(&line).error().contains("write User:NAME"));
     }
 }
+
+#[test]
+fn a_jaas_line_that_kafka_refuses_is_refused_with_its_place() {
+    let server = Server::new();
+    let node = "listeners=SASL_SSL://127.0.0.1:{0},CONTROLLER://127.0.0.1:{1}\ncontroller.listener.names=CONTROLLER\n\
+        ssl.keystore.location=tls\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512,OAUTHBEARER\n\
+        sasl.oauthbearer.jwks.endpoint.url=file:keys\nsasl.oauthbearer.expected.audience=a\n\
+        sasl.oauthbearer.expected.issuer=i\n";
+    for prefix in ["sasl_ssl.plain", "sasl_ssl.scram-sha-512", "sasl_ssl.oauthbearer", "controller.plain"] {
+        let name = format!("listener.name.{prefix}.sasl.jaas.config");
+        let lines = format!("{node}{name}=PlainLoginModule required \\\n # user_bob=\"{SECRET}\";");
+        let error = server.check(&lines).error();
+        assert!(error.contains(&format!("node.properties:9: {name}: its option 1")), "{error}");
+        assert!(!error.contains(SECRET), "{error}");
+    }
+}

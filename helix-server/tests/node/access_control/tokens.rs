@@ -37,7 +37,7 @@ async fn serve(keys: String, token: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_log_in_with_tokens() {
     let (provider, mut server) = (Provider::new("1"), Server::new());
-    let claims = json!({ "sub": "root", "aud": "kafka", "exp": 1e300 });
+    let claims = json!({ "sub": "root", "iss": "ours", "aud": "kafka", "exp": 1e300 });
     let token = provider.sign(&claims);
     let url = serve(provider.keys().to_string(), &token).await;
     server.write("bearer", "of-the-node\n");
@@ -46,6 +46,14 @@ async fn commands_log_in_with_tokens() {
          sasl.oauthbearer.expected.audience=kafka\nsasl.oauthbearer.jwks.endpoint.url={url}/moved\n\
          helix.sasl.oauthbearer.jwks.endpoint.token.file=bearer\n"
     );
+    for lines in ["", "sasl.oauthbearer.allow.unverified.issuer=false", "sasl.oauthbearer.expected.issuer="] {
+        assert!(
+            server.check(&format!("{node}{lines}")).error().contains("set sasl.oauthbearer.expected.issuer")
+        );
+    }
+    let node = node + "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.allow.unverified.issuer=true\n";
+    server.check(&node).ok();
+    let node = node + "sasl.oauthbearer.expected.issuer=ours\n";
     server.start(&node).await;
     let with = |lines: &str| {
         server.write(
@@ -61,6 +69,12 @@ async fn commands_log_in_with_tokens() {
     let foreign = Provider::new("1").sign(&claims);
     let error = run(server.program("acls list").env("HELIX_TOKEN", &foreign), "").error();
     assert!(error.contains("refuses the token") && !error.contains(&foreign), "{error}");
+    let of_tenant = provider.sign(&json!({ "sub": "root", "iss": "theirs", "aud": "kafka", "exp": 1e300 }));
+    assert!(
+        run(server.program("acls list").env("HELIX_TOKEN", of_tenant), "")
+            .error()
+            .contains("refuses the token")
+    );
     server.write("token", &format!("{token}\r\n"));
     with("sasl.oauthbearer.token.endpoint.url=file:token").ok();
     let client = format!(

@@ -71,6 +71,7 @@ impl Relying {
             "sasl.enabled.mechanisms=OAUTHBEARER".to_owned(),
             format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
             "sasl.oauthbearer.expected.audience=kafka".to_owned(),
+            "sasl.oauthbearer.allow.unverified.issuer=true".to_owned(),
             "sasl.oauthbearer.sub.claim.name=preferred_username".to_owned(),
         ];
         let settings: Vec<&str> = settings.iter().flat_map(|setting| ["--set", setting]).collect();
