@@ -29,6 +29,7 @@ use rustix::fs::{FlockOperation, flock};
 use thiserror::Error;
 
 use super::file_system::FileSystem;
+use super::private;
 use super::state::BootId;
 use crate::env::open_files;
 use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
@@ -108,6 +109,7 @@ impl DataDir {
         let wal = path.join(WAL_DIRECTORY);
         create_directories(&wal)?;
         let lock = Box::new(lock(path)?);
+        close_records(path, &wal);
         for created in [path, &wal] {
             sync_directory(created)?;
         }
@@ -210,6 +212,17 @@ fn create_directories(path: &Path) -> Result<(), OpenDataDirError> {
     Ok(())
 }
 
+/// Earlier releases and operators may have left records open to other users.
+fn close_records(directory: &Path, wal: &Path) {
+    // The folder may be a mount point that belongs to another user.
+    if private::close(wal).is_err() {
+        private::close_within(wal, Path::is_file);
+    }
+    private::close_within(directory, |path| {
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"given-up-"))
+    });
+}
+
 fn sync_directory(path: &Path) -> Result<(), OpenDataDirError> {
     File::open(path).and_then(|directory| directory.sync_all()).map_err(io_error("sync the directory", path))
 }
@@ -281,5 +294,20 @@ mod tests {
     #[test]
     fn the_boot_is_the_same_as_long_as_the_machine_runs() {
         assert_eq!(current_boot(), current_boot());
+    }
+
+    #[test]
+    fn old_and_new_records_are_closed_to_other_users() {
+        use std::os::unix::fs::PermissionsExt;
+
+        let parent = tempdir().unwrap();
+        let paths = ["", "wal", "given-up-t-0.jsonl", "notes"].map(|name| parent.path().join(name));
+        fs::create_dir(&paths[1]).unwrap();
+        paths[2..].iter().for_each(|file| fs::write(file, "").unwrap());
+        paths.iter().for_each(|path| fs::set_permissions(path, PermissionsExt::from_mode(0o775)).unwrap());
+        DataDir::open(parent.path()).unwrap().root().create("new", 0).unwrap();
+        let mode = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(paths.map(mode), [0o775, 0o770, 0o770, 0o775]);
+        assert_eq!(mode(parent.path().join("new")) & 0o007, 0);
     }
 }

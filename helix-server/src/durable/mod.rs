@@ -12,6 +12,7 @@ pub mod inventory;
 pub mod layout;
 pub(crate) mod lost_ends;
 pub mod partition_names;
+pub mod private;
 pub(crate) mod removed;
 pub(crate) mod scrub_cursor;
 pub mod secondary;

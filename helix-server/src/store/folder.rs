@@ -1,22 +1,35 @@
-//! Notices that the folder of a store is gone. The library would create it, and list it as empty.
+//! The folder of a store. The library would create one that is gone, list it as empty, and let every user of
+//! the machine read it.
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use parking_lot::Mutex;
+
+use crate::durable::private;
 
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     /// The device and inode that the path has led to.
     known: Mutex<(u64, u64)>,
+    warned: Once,
 }
 
 impl Folder {
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         let known = path.read_dir().and_then(|_| identity(path)).map_err(|error| unreadable(path, &error))?;
-        Ok(Self { path: path.to_owned(), known: Mutex::new(known) })
+        Ok(Self { path: path.to_owned(), known: Mutex::new(known), warned: Once::new() })
+    }
+
+    /// Closes the topmost folder of an object to other users, and with it all that earlier releases put there.
+    pub(super) fn close(&self, object: &str) {
+        let top = self.path.join(object.split_once('/').map_or(object, |(top, _)| top));
+        if let Err(error) = private::close(&top) {
+            self.warned.call_once(|| private::warn_of(&top, &error));
+        }
     }
 
     /// An unmount leaves another folder at the path, with at most hidden files. Any other is a new mount.

@@ -28,6 +28,7 @@ pub(crate) use variables::CREDENTIALS_VARIABLE;
 
 use self::fallback::Fallback;
 use self::folder::Folder;
+use crate::durable::private;
 use crate::env::Env;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -84,6 +85,7 @@ impl Store {
         let path = Path::from(name);
         let Err(error) = objects.put_opts(&path, chunks.iter().cloned().collect(), mode.clone().into()).await
         else {
+            self.folder.iter().for_each(|folder| folder.close(name));
             return Ok(());
         };
         // With 409, some servers say that the name is taken, and others that the write must be repeated.
@@ -212,6 +214,13 @@ impl Store {
                 }
             }
             None => self.delete(self.names(name).await?).await,
+        }
+    }
+
+    /// Closes some topmost folders to other users of the machine. A bucket has its own rights.
+    pub(crate) fn close_folders(&self, has_records: impl Fn(&std::path::Path) -> bool) {
+        if let Some(root) = &self.folder {
+            private::close_within(&root.path, has_records);
         }
     }
 

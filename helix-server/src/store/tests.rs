@@ -291,3 +291,22 @@ fn a_wrong_value_is_named_and_not_shown() {
         assert_eq!(Store::open_with(url, &Variables::new(KEYS)).err().as_deref(), Some(STORE_FORMS));
     }
 }
+
+#[tokio::test]
+async fn a_write_closes_the_folders_of_helix_to_other_users_and_keeps_them_for_the_group() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let root = tempfile::tempdir().unwrap();
+    let folders = ["", "earlier", "foreign"].map(|it| root.path().join(it));
+    for folder in &folders {
+        std::fs::create_dir_all(folder).unwrap();
+        std::fs::set_permissions(folder, PermissionsExt::from_mode(0o1775)).unwrap();
+    }
+    let store = Store::open(&format!("file://{}", root.path().display())).unwrap();
+    for name in ["earlier/a/b", "new/a/b"] {
+        store.put(name, Vec::new(), PutMode::Create).await.unwrap();
+    }
+    let mode = |folder: std::path::PathBuf| folder.metadata().unwrap().permissions().mode() & 0o7777;
+    assert_eq!(folders.map(mode), [0o1775, 0o1770, 0o1775]);
+    assert_eq!(mode(root.path().join("new")) & 0o007, 0);
+}

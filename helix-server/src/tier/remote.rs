@@ -115,6 +115,8 @@ impl Remote {
             .platform()
             .store()
             .map_or_else(|| Store::open(url), |it| Ok(Store::simulated(url, it)))?;
+        // Earlier releases left history open, also that of clusters which no longer write.
+        store.close_folders(is_of_cluster);
         Ok(Arc::clone(self.store.get_or_init(|| Arc::new(store))))
     }
 
@@ -224,6 +226,12 @@ impl Remote {
         })
         .await
     }
+}
+
+/// A foreign folder may have a name that looks like an id.
+fn is_of_cluster(folder: &std::path::Path) -> bool {
+    let id = folder.file_name().and_then(|name| name.to_str()?.parse::<ClusterId>().ok());
+    id.is_some() && folder.join("members").is_dir()
 }
 
 /// Tries the store. Blocks.

@@ -8,9 +8,9 @@ use std::path::Path;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
 
-/// The modes that `std::fs` gives new files and directories, before the umask.
-const FILE_MODE: Mode = Mode::from_raw_mode(0o666);
-const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o777);
+/// The modes of new files and directories, before the umask. Other users must not read records.
+const FILE_MODE: Mode = Mode::from_raw_mode(0o660);
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o770);
 
 #[derive(Debug)]
 pub(super) struct Directory(pub(super) File);
