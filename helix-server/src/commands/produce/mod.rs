@@ -77,10 +77,9 @@ impl ProduceArgs {
         let partitions = cluster.partitions(&self.topic, &wanted).await?;
         let partitions: Vec<i32> = partitions.into_iter().map(|(_, index)| index).collect();
         let mut producer = Producer::new(&mut cluster, &self.topic, self.compression.into()).await?;
-        let mut expiry = if self.format.has_timestamps() {
-            Some(Expiry::of(&mut cluster, &self.topic).await)
-        } else {
-            None
+        let expiry = match self.format.refuses_expiry() {
+            true => Expiry::of(&mut cluster, &self.topic).await,
+            false => Expiry::ALLOWED,
         };
         let input = match self.format.is_raw() {
             true => Box::new(std::io::stdin()),
@@ -89,25 +88,23 @@ impl ProduceArgs {
         };
         let input = BufReader::with_capacity(BUFFER_BYTES, input);
         let mut lines = Lines::new(input, |number, line| {
-            self.format.parse(number, line, partitions.len(), (&encoders, &mut warnings))
+            let parsed = self.format.parse(number, line, partitions.len(), (&encoders, &mut warnings))?;
+            parsed.iter().try_for_each(|(record, _)| expiry.check_age(record, time::now_ms()))?;
+            Ok(parsed)
         });
+        let mut imported_bytes = BTreeMap::new();
         let mut progress = Progress::new("written", !std::io::stdin().is_terminal());
         // Scripts may start this command for each record. All partitions get some of them, too.
         for batch_number in time::now_ms() as usize.. {
             let records =
-                lines.next_batch(producer.batch_bytes()).map_err(|BadLine { number, reason }| {
-                    Failure::new(format!(
-                        "line {number}: {reason}\n{}",
-                        stopped_before(number, progress.records())
-                    ))
-                })?;
-            let Some(last_line) = records.last().map(|(record, _)| record.offset) else { break };
+                lines.next_batch(producer.batch_bytes()).map_err(|it| bad_line(it, progress.records()))?;
+            let (Some((first, _)), Some((last, _))) = (records.first(), records.last()) else { break };
 
-            let count = records.len();
+            let (first_line, last_line, count) = (first.offset, last.offset, records.len());
             let mut waiting = distribute(records, &partitions, batch_number);
-            if let Some(expiry) = &mut expiry {
-                expiry.check(&waiting);
-            }
+            expiry
+                .check_size(&waiting, &mut imported_bytes)
+                .map_err(|reason| bad_line(BadLine { number: first_line, reason }, progress.records()))?;
             let outcome = producer.send(&mut cluster, &mut waiting).await;
             let missing: Vec<i64> = waiting.values().flatten().map(|record| record.offset).collect();
             progress.add(count - missing.len());
@@ -126,6 +123,10 @@ pub(super) fn read_import(bytes: &[u8]) {
     if let Ok(text) = saved::normalised(bytes, &mut Warnings::muted()).and_then(std::io::read_to_string) {
         drop(import::read(text.as_bytes(), &Encoders::default(), &mut Warnings::muted()));
     }
+}
+
+fn bad_line(BadLine { number, reason }: BadLine, written: u64) -> Failure {
+    Failure::new(format!("line {number}: {reason}\n{}", stopped_before(number, written)))
 }
 
 fn stopped_before(line: i64, written: u64) -> String {

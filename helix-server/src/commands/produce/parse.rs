@@ -36,6 +36,9 @@ pub(super) struct LineFormat {
     /// With --input json, write each record to the partition that it came from
     #[arg(long)]
     keep_partitions: bool,
+    /// With --input json, write records although the topic's retention then deletes them
+    #[arg(long)]
+    allow_expiry: bool,
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -64,8 +67,9 @@ impl LineFormat {
         self.input == Input::Raw
     }
 
-    pub(super) fn has_timestamps(&self) -> bool {
-        self.input == Input::Json
+    /// Whether the lines are an import, whose records have to stay.
+    pub(super) fn refuses_expiry(&self) -> bool {
+        self.input == Input::Json && !self.allow_expiry
     }
 
     /// Fails at flags that the format would ignore.
@@ -78,6 +82,7 @@ impl LineFormat {
                 Err("--input json has its own keys and nulls: leave out --key-separator and --null")
             }
             Input::Text | Input::Raw if self.keep_partitions => Err("--keep-partitions needs --input json"),
+            Input::Text | Input::Raw if self.allow_expiry => Err("--allow-expiry needs --input json"),
             _ => Ok(()),
         }
     }

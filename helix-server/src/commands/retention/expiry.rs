@@ -1,24 +1,26 @@
-//! Warns of imported records that are too old or too many for their topic.
+//! Refuses imported records that are too old or too many for their topic.
 
 use std::collections::BTreeMap;
 
 use super::policy::{Policy, spelled};
 use crate::client::cluster::Cluster;
-use crate::commands::output::Warnings;
-use crate::commands::time;
 use crate::partition::batch::codec::Record;
 
-/// Kafka's default, for a topic whose settings the user may not see.
-const USUAL_RETENTION_MS: i64 = 7 * 86_400_000;
+/// For a topic whose settings the user may not see. Hardly any topic keeps its records for less.
+const SHORT_RETENTION_MS: i64 = 3_600_000;
 
+/// What a topic keeps.
+#[derive(Clone, Copy)]
 pub(in crate::commands) struct Expiry {
+    /// `None` if it is unknown.
     max_age_ms: Option<i64>,
     max_bytes: Option<i64>,
-    written_bytes: BTreeMap<i32, usize>,
-    warnings: Warnings,
 }
 
 impl Expiry {
+    /// Refuses nothing.
+    pub(in crate::commands) const ALLOWED: Self = Self { max_age_ms: Some(i64::MAX), max_bytes: None };
+
     pub(in crate::commands) async fn of(cluster: &mut Cluster, topic: &str) -> Self {
         let configs = cluster.visible_configs(topic).await;
         let is_stamped = configs
@@ -28,33 +30,73 @@ impl Expiry {
         Self {
             max_age_ms: if is_stamped { Some(i64::MAX) } else { policy.retention_ms() },
             max_bytes: policy.retention_bytes(),
-            written_bytes: BTreeMap::new(),
-            warnings: Warnings::default(),
         }
     }
 
-    pub(in crate::commands) fn check(&mut self, by_partition: &BTreeMap<i32, Vec<Record>>) {
-        let expired = 0..time::now_ms() - self.max_age_ms.unwrap_or(USUAL_RETENTION_MS);
-        for (partition, records) in by_partition {
-            let bytes = self.written_bytes.entry(*partition).or_default();
+    pub(in crate::commands) fn check_age(self, record: &Record, now_ms: i64) -> Result<(), String> {
+        // A record without a timestamp has -1, and retention counts from its arrival.
+        let expired = 0..now_ms - self.max_age_ms.unwrap_or(SHORT_RETENTION_MS);
+        match self.max_age_ms {
+            _ if !expired.contains(&record.timestamp_ms) => Ok(()),
+            Some(limit) => Err(refusal("the record is too old", "retention.ms", limit)),
+            None => Err("the record is old, and the topic's retention is unknown, so it may be deleted at once: give \
+                         this login the right DescribeConfigs on the topic, or add --allow-expiry"
+                .to_owned()),
+        }
+    }
+
+    /// Adds a batch to the bytes that the import has for each partition.
+    pub(in crate::commands) fn check_size(
+        self,
+        batch: &BTreeMap<i32, Vec<Record>>,
+        imported_bytes: &mut BTreeMap<i32, usize>,
+    ) -> Result<(), String> {
+        let Some(limit) = self.max_bytes else { return Ok(()) };
+        for (partition, records) in batch {
+            let bytes = imported_bytes.entry(*partition).or_default();
             *bytes += records.iter().map(Record::size).sum::<usize>();
-            if self.max_bytes.is_some_and(|most| *bytes as i64 > most) {
-                self.warn("many", "retention.bytes", self.max_bytes);
-            }
-            if records.iter().any(|record| expired.contains(&record.timestamp_ms)) {
-                self.warn("old", "retention.ms", self.max_age_ms);
+            if *bytes as i64 > limit {
+                let fault = format!("the records are too many for partition {partition}");
+                return Err(refusal(&fault, "retention.bytes", limit));
             }
         }
+        Ok(())
+    }
+}
+
+fn refusal(fault: &str, setting: &str, limit: i64) -> String {
+    format!(
+        "{fault}, because the topic's {setting} is {}: raise that with `configs set --topic TOPIC {setting}=-1`, or \
+         add --allow-expiry to let retention delete imported records",
+        spelled(setting, &limit.to_string())
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_records_beyond_the_retention_are_too_old() {
+        let now_ms = 10 * SHORT_RETENTION_MS;
+        let accepts = |max_age_ms, timestamp_ms| {
+            let record = Record { timestamp_ms, ..Record::default() };
+            Expiry { max_age_ms, max_bytes: None }.check_age(&record, now_ms).is_ok()
+        };
+        assert!(accepts(Some(5), now_ms - 5) && !accepts(Some(5), now_ms - 6));
+        assert!(accepts(Some(5), -1) && accepts(Some(i64::MAX), 0));
+        assert!(
+            accepts(None, now_ms - SHORT_RETENTION_MS) && !accepts(None, now_ms - SHORT_RETENTION_MS - 1)
+        );
     }
 
-    fn warn(&mut self, kind: &str, name: &str, limit: Option<i64>) {
-        let limit = limit.map_or("unknown".to_owned(), |limit| spelled(name, &limit.to_string()));
-        let advice = "To keep them, raise it before an import";
-        self.warnings.once(
-            name,
-            format_args!(
-                "the topic may delete {kind} records at once, because its {name} is {limit}. {advice}"
-            ),
-        );
+    #[test]
+    fn the_batches_of_each_partition_add_up() {
+        let expiry = Expiry { max_age_ms: None, max_bytes: Some(2 * Record::default().size() as i64) };
+        let mut imported = BTreeMap::new();
+        let verdicts = [0, 1, 0, 1, 0].map(|partition| {
+            expiry.check_size(&[(partition, vec![Record::default()])].into(), &mut imported).is_ok()
+        });
+        assert_eq!(verdicts, [true, true, true, true, false]);
     }
 }

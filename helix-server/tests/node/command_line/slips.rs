@@ -1,7 +1,7 @@
 //! Typos that would lose records, or store other ones.
 
 use super::terminal::Terminal;
-use crate::program::Cluster;
+use crate::program::{Cluster, assert_has};
 
 const OLD_AND_NEW: &str =
     "{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":5}\n{\"key\":\"k\",\"value\":\"new\"}\n";
@@ -38,12 +38,35 @@ async fn a_terminal_is_asked_before_a_setting_deletes_records() {
         terminal.type_keys("n\n");
         assert!(terminal.end().0, "{harmless}");
     }
-    cluster.run("configs set --topic usual retention.bytes=5").ok();
-    let warnings = cluster.run_with("produce usual --input json", OLD_AND_NEW).errors;
-    assert!(
-        warnings.contains("retention.ms is 1d") && warnings.contains("retention.bytes is 5 bytes"),
-        "{warnings}"
+}
+
+#[tokio::test]
+async fn an_import_stops_before_records_that_retention_would_delete() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.run("topics create usual -p 1").ok();
+    let late = format!("{{\"value\":\"first\"}}\n{OLD_AND_NEW}");
+    let error = cluster.run_with("produce usual --input json", &late).error();
+    for part in
+        ["line 2: ", "retention.ms is 7d", "--allow-expiry", "1 record written, and nothing from line 2 on"]
+    {
+        assert_has(&error, part);
+    }
+    assert_eq!(cluster.run("consume usual").ok(), "first\n");
+    assert_has(
+        cluster.run_with("produce usual --input json --allow-expiry", &late).ok(),
+        "3 records written",
     );
+
+    cluster.run("topics create small -p 1 --config retention.ms=-1 --config retention.bytes=50").ok();
+    assert_has(cluster.run_with("produce small --input json", OLD_AND_NEW).error(), "retention.bytes is 50");
+    assert_eq!(cluster.run("consume small").ok(), "");
+    cluster.run_with("produce small", OLD_AND_NEW).ok();
+    for (topic, config) in
+        [("table", "cleanup.policy=compact"), ("stamped", "message.timestamp.type=LogAppendTime")]
+    {
+        cluster.run(&format!("topics create {topic} --config {config}")).ok();
+        cluster.run_with(&format!("produce {topic} --input json"), OLD_AND_NEW).ok();
+    }
 }
 
 #[tokio::test]
