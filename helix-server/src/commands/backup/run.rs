@@ -50,6 +50,9 @@ pub(super) struct RunArgs {
     /// Start a new full backup of every topic
     #[arg(long)]
     full: bool,
+    /// Succeed although the cluster doesn't reveal the passwords of its users
+    #[arg(long)]
+    allow_missing_users: bool,
     /// Agree to a shorter --keep, or to --topics that leave out saved topics
     #[arg(long, short)]
     yes: bool,
@@ -130,23 +133,25 @@ impl RunArgs {
                 Err(RoundError::Passing(error)) if manifest.round > first_round => drop(errors.insert(error)),
                 Err(RoundError::Passing(error) | RoundError::Final(error)) => return Err(error.into()),
             }
+            // It is no reason to repeat the round, or to stop saving the records.
+            let lacking = missing_users(manifest).filter(|_| !self.allow_missing_users);
             metrics.set(
                 "backup",
                 saved.iter().chain(&metrics::work(
-                    Some(errors.len()),
+                    Some(errors.len() + lacking.iter().len()),
                     shared.copied_bytes.get(),
                     saver.audit.missing_objects,
                 )),
             );
-            let warnings =
-                BTreeSet::from_iter(errors.iter().take(MAX_WARNINGS).cloned().chain(flaws(manifest)));
+            let faults = Vec::from_iter(errors.iter().take(MAX_WARNINGS).cloned().chain(lacking));
+            let warnings = BTreeSet::from_iter(faults.iter().cloned().chain(flaws(manifest)));
             warnings.difference(&warned).for_each(|warning| warn(warning));
             warned = warnings;
             if has_more {
                 continue;
             }
             if self.once && (errors.is_empty() || retry.get_or_insert_with(Retry::new).is_over()) {
-                return Failure::because("not everything was saved", errors.iter().take(MAX_WARNINGS));
+                return Failure::because("not everything was saved", faults);
             }
             sleep_until(begun + if errors.is_empty() { every } else { backoff.failed() }).await;
             if errors.is_empty() {
@@ -188,15 +193,23 @@ fn summary(manifest: &Manifest, copied_bytes: u64) -> Change {
     Change { name: format!("round {}", manifest.round), text }
 }
 
+/// Only a super user gets the credentials, and a cluster without an authorizer has none.
+fn missing_users(manifest: &Manifest) -> Option<String> {
+    let mut missing = manifest.access.users.iter().filter(|(_, credentials)| credentials.is_empty());
+    let ((name, _), others) = (missing.next()?, missing.count());
+    let who = match others {
+        0 => format!("user {name} is"),
+        _ => format!("user {name} and {} are", counted(others, "other")),
+    };
+    Some(format!(
+        "{who} not saved: log in as a member of super.users, or add --allow-missing-users. Super users need \
+         authorizer.class.name; with allow.everyone.if.no.acl.found=true, everyone keeps access"
+    ))
+}
+
 fn flaws(manifest: &Manifest) -> impl Iterator<Item = String> {
-    let users = manifest.access.users.iter().filter(|(_, credentials)| credentials.is_empty());
-    let users = users.map(|(name, _)| {
-        format!("user {name} is not saved: log in as a member of super.users, which needs an authorizer")
-    });
     let finished = manifest.topics.iter().filter(|(_, it)| it.chain.saved_ms().is_some());
     let none =
         manifest.topics.is_empty().then(|| "the cluster has no topic that --topics selects".to_owned());
-    users
-        .chain(finished.filter_map(|(name, it)| Some(format!("topic {name} is {}", it.chain.flaw()?))))
-        .chain(none)
+    finished.filter_map(|(name, it)| Some(format!("topic {name} is {}", it.chain.flaw()?))).chain(none)
 }

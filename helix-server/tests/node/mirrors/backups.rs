@@ -167,7 +167,8 @@ async fn only_a_super_user_saves_and_restores_users() {
     assert_has(open.run(&format!("backup restore {url} --allow-open {alice}")).failure(), "super.users");
     open.run_with("users set bob", "bob").ok();
     let (url, _folder) = store();
-    assert_has(open.run(&format!("backup run {url} --once {alice}")).errors, "user bob is not saved");
+    assert_has(open.run(&format!("backup run {url} --once {alice}")).failure(), "user bob is not saved");
+    open.run(&format!("backup run {url} --once --allow-missing-users {alice}")).ok();
 }
 
 /// Every later release must read this archive.

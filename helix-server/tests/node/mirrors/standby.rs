@@ -284,3 +284,13 @@ async fn a_standby_follows_the_removal_of_settings() {
     pair.mirror("run --once --standby").ok();
     assert_eq!(settings.map(is_set), [false; 4]);
 }
+
+#[tokio::test]
+async fn a_standby_that_can_not_get_the_users_is_incomplete() {
+    let (source, standby) = tokio::join!(Server::started(LOGINS), secured(""));
+    source.run("topics create orders").ok();
+    source.run_with("users set bob", "bob").ok();
+    let copy = |more: &str| standby.run(&format!("mirror run --once {}{more}", from(&source)));
+    assert_has(copy(" --standby").failure(), "both need an authorizer");
+    copy("").ok();
+}

@@ -38,11 +38,12 @@ pub(super) fn users(here: &Users, there: &Users, works: Works<'_>) -> Vec<Differ
     let files = [here, there].into_iter().flat_map(|it| &it.logins).flat_map(|it| it.in_file.keys());
     let names = BTreeSet::from_iter(here.stored.keys().chain(there.stored.keys()).chain(files));
     let mut found = Vec::from_iter(names.into_iter().filter_map(|name| user(name, here, there, works)));
-    if there
-        .stored
-        .iter()
-        .any(|(name, keys)| here.stored.get(name).is_some_and(|it| it.is_empty() || keys.is_empty()))
-    {
+    let is_hidden = |(name, keys): (&String, &Vec<ScramCredential>)| match here.stored.get(name) {
+        Some(own) => own.is_empty() || keys.is_empty(),
+        // Kafka reveals no password to anybody, so its users are only reported.
+        None => there.logins.is_some() && (keys.is_empty() || !here.is_super),
+    };
+    if there.stored.iter().any(is_hidden) {
         found.push(match there.logins {
             Some(_) => Difference::unknown(
                 "only a member of super.users in both clusters can compare and copy passwords, so both need an authorizer",
