@@ -160,7 +160,7 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         settings: vec![("default.replication.factor".to_owned(), NODES.to_string())],
     })?;
     let earlier_level = newest_level(&cluster)?;
-    let table = Table::small("table", NODES, &[]);
+    let table = Table::small("table", NODES, &[("segment.ms", "1000")]);
     table.create(&cluster.bootstrap())?;
     table.write(&cluster.bootstrap(), 0..TABLE_UPDATES, None)?;
     let mut load = TwoLoadsOptions { timeline: true, ..TwoLoadsOptions::default() };

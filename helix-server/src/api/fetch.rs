@@ -166,7 +166,7 @@ async fn fetch(
         };
     let parking = Parking {
         metadata_index: broker.metadata_index(),
-        consumer: *pace.consumer,
+        consumer: pace.consumer,
         has_rack: options.rack.is_some() || options.is_steered,
     };
     let (rights, sends_rack) = (RightsVersion::of(broker), options.rack.is_some());
@@ -235,23 +235,9 @@ fn note_sent(one: &PlannedPartition, pace: &ReadingPace, sent: &FetchedPartition
     let (Ok(view), offset) = (&one.view, one.requested.fetch_offset) else { return };
     view.note_sent(sent.records.bytes);
     view.requests().count(RequestKind::Fetch, is_failure(sent.error_code));
-    note_position(view, pace, offset, sent);
     // The follower may have only the store's copy, even if this node has its own.
     if sent.preferred_replica.is_some() && view.segments().at(offset).is_some() {
         pace.redirects.lock().note(view.group, offset, Instant::now());
-    }
-}
-
-/// Tells compaction how far the consumer has got.
-fn note_position(view: &PartitionView, pace: &ReadingPace, offset: i64, sent: &FetchedPartition) {
-    if !view.config().compacts {
-        return;
-    }
-    if sent.error_code == 0 && !sent.answered().redirected {
-        let next_offset = sent.records.headers().last().map_or(offset, |last| last.next_offset());
-        view.positions().note(&pace.consumer, next_offset, Instant::now());
-    } else {
-        view.positions().send_away(*pace.consumer, Instant::now());
     }
 }
 

@@ -1,6 +1,5 @@
 //! How a client uses its connection: whether it takes its responses promptly, and when it sends requests.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -32,7 +31,7 @@ const RETRIES_FROM: i16 = 3;
 /// The pace of one connection.
 #[derive(Debug)]
 pub(crate) struct ReadingPace {
-    pub(super) consumer: Arc<ConsumerId>,
+    pub(super) consumer: ConsumerId,
     /// The last two times at which requests began to arrive after a pause; `None` for a client that is known
     /// to retry.
     heard: Mutex<Option<[Instant; 2]>>,
@@ -45,7 +44,7 @@ pub(crate) struct ReadingPace {
 impl Default for ReadingPace {
     fn default() -> Self {
         Self {
-            consumer: Arc::new(ConsumerId::unique()),
+            consumer: ConsumerId::unique(),
             heard: Mutex::new(Some([Instant::now(); 2])),
             slow_until: Mutex::default(),
             last_fetch: Mutex::default(),

@@ -17,8 +17,10 @@ pub struct TopicCompaction {
     pub min_lag_ms: i64,
     /// `max.compaction.lag.ms`: an older record makes a pass due.
     pub max_lag_ms: i64,
-    /// `segment.ms`: the newest records stay in the log for followers, but no longer than this.
+    /// `segment.ms`: the newest records stay in the log for consumers and followers, but no longer than this.
     pub segment_ms: i64,
+    /// Whether passes spare the newest `segment.bytes` for consumers.
+    pub spares_newest: bool,
     /// `min.cleanable.dirty.ratio`, in millionths.
     pub min_dirty_ppm: u64,
     /// Fewer dirty bytes make no pass due, whatever their share.
@@ -33,6 +35,7 @@ impl Default for TopicCompaction {
             min_lag_ms: 0,
             max_lag_ms: i64::MAX,
             segment_ms: 604_800_000,
+            spares_newest: true,
             min_dirty_ppm: 500_000,
             min_dirty_bytes: 1,
         }

@@ -286,7 +286,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Int,
         valid: AtLeast(1_048_576),
         default: Literal { value: "1073741824", brokers: Same("log.segment.bytes") },
-        doc: "A record batch that is larger than this is refused, as in Kafka. It doesn't set the size of files: all partitions of a node share one log, whose files have `helix.wal.segment.bytes`. The objects of a tiered topic have this size, up to 32 MiB.",
+        doc: "Compaction [spares](compaction.md#consumers-that-need-every-update) this many of a partition's newest bytes, until `segment.ms`. A larger record batch is refused. It doesn't set the size of files: all partitions of a node share one log, whose files have `helix.wal.segment.bytes`. The objects of a tiered topic have this size, up to 32 MiB.",
         effect: Number(|draft, number| draft.config.segment_bytes = number as usize),
     },
     TopicProperty {
@@ -310,7 +310,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(1),
         default: Literal { value: "604800000", brokers: NotSet("log.roll.ms") },
-        doc: "Records that are older than this can be compacted even if they are the newest of their partition. A tiered partition uploads at least this often.",
+        doc: "Compaction spares the newest `segment.bytes` for this long after their arrival. A tiered partition uploads at least this often.",
         effect: Number(|draft, ms| draft.config.compaction.segment_ms = ms),
     },
     TopicProperty {

@@ -65,7 +65,9 @@ pub(crate) fn is_internal(topic: &TopicImage) -> bool {
 
 /// The configuration in force for a topic, internal or not.
 pub(crate) fn config_of(topic: &TopicImage, broker: &BrokerConfig) -> TopicConfig {
-    let config = TopicConfig::resolve(&own_configs(topic, broker), broker);
+    let mut config = TopicConfig::resolve(&own_configs(topic, broker), broker);
+    // A longer log would make a coordinator load slowly.
+    config.compaction.spares_newest = !is_internal(topic);
     if is_coordinated(topic) { config.of_coordinator(broker.coordinator_log_bytes) } else { config }
 }
 

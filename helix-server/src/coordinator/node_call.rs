@@ -65,7 +65,7 @@ pub(crate) enum NodeCall {
     /// The former coordinator of this transactional id forwards a request, with its leader epoch. The new
     /// coordinator responds with the transaction's number.
     PassOn(String, Request, i32, Returns<Result<u64, TransactionError>>),
-    /// Asks what consumers have yet to read of these partitions.
+    /// Asks what consumers have yet to read of these partitions. Only 0.4.0 and earlier releases send it.
     Unread(BTreeSet<GroupId>, Returns<UnreadOnNode>),
     /// Forwards a request of the schema registry to the leader of `_schemas`. Only some of these requests may
     /// be repeated.
@@ -201,10 +201,6 @@ impl<'a> Callee<'a> {
         epoch: i32,
     ) -> Option<Result<u64, TransactionError>> {
         self.ask(|it| NodeCall::PassOn(id.to_owned(), request, epoch, it)).await
-    }
-
-    pub(crate) async fn unread(self, groups: BTreeSet<GroupId>) -> Option<UnreadOnNode> {
-        self.ask(|it| NodeCall::Unread(groups, it)).await
     }
 
     pub(crate) async fn end(self, marker: Marker, members: Vec<Member>) -> Option<Vec<bool>> {

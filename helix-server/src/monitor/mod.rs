@@ -7,6 +7,5 @@ pub(crate) mod open_transactions;
 pub(crate) mod recorder;
 pub(crate) mod reports;
 pub mod survey;
-pub(crate) mod unread;
 
 pub(crate) use affected::Affected;

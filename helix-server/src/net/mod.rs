@@ -13,6 +13,7 @@ mod measured;
 pub(crate) mod node_request;
 mod throttle;
 mod turn_away;
+mod unread;
 pub(crate) mod user_request;
 mod waiting_room;
 mod writer;

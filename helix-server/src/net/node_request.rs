@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::unread;
 use crate::api::Services;
 use crate::api::access_warnings;
 use crate::broker::user_calls::Caller;
@@ -12,7 +13,7 @@ use crate::coordinator::node_call::{NodeCall, probe_payload};
 use crate::coordinator::transactions::call::Origin;
 use crate::coordinator::{lag, share};
 use crate::ids::NodeId;
-use crate::monitor::{bug_report, open_transactions, reports, unread};
+use crate::monitor::{bug_report, open_transactions, reports};
 use crate::recovery::{self, survey};
 use crate::versioned;
 
@@ -63,7 +64,9 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
                 let answer = services.transactions.request(&id, request, Origin::Predecessor(epoch)).await;
                 returns.encode(&answer.map(|granted| granted.number))
             }
-            NodeCall::Unread(groups, returns) => returns.encode(&unread::find_here(services, &groups).await),
+            NodeCall::Unread(groups, returns) => {
+                returns.encode(&unread::everything(&services.broker.image(), groups))
+            }
             NodeCall::Schemas(call, returns) => returns.encode(&services.schemas.lead(call).await),
             NodeCall::Progress(group, partition, call, returns) => {
                 returns.encode(&share::ask_here(&services.groups, &group, partition, call).await)

@@ -36,7 +36,6 @@ use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
 use crate::peers::board::ShardDigests;
 use crate::peers::hello::Identity;
-use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
@@ -74,7 +73,6 @@ pub(super) struct Engine {
     pub(super) notes: Arc<Notes>,
     pub(super) note_keeper: Task<()>,
     pub(super) repairs: Repairs,
-    pub(super) find_unread: FindUnread,
     /// The jobs that scrub, repair and compact the logs, and watch their directories.
     pub(super) log_jobs: Vec<Task<()>>,
     pub(super) leader_requests: LeaderRequests,
@@ -134,8 +132,8 @@ pub(super) fn start(
     let controller = controller(parts, &cluster, metadata_applied.clone());
     let throttle = throttle(parts, &cluster);
     let tier = tier(parts, dirs, founded, &cluster);
-    let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
-    let (repairs, transfers, jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
+    let added_to_tails = Arc::default();
+    let (repairs, transfers, jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle);
     let [moves_due, votes_due] = <[Arc<Notify>; 2]>::default();
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
 
@@ -200,7 +198,6 @@ pub(super) fn start(
         log_jobs: jobs.start(parts, Owner { node: me.node, replica: me.replica, cluster: founded.cluster }),
         repairs,
         metadata_applied,
-        find_unread,
         is_current,
         followed,
         throttle,
@@ -355,7 +352,6 @@ fn repair_and_compaction(
     disk: &Storage,
     cluster: &ClusterLink,
     throttle: &Arc<Throttle>,
-    find_unread: &FindUnread,
 ) -> (Repairs, SnapshotTransfers, LogJobs) {
     let (dirs, damaged) = (&disk.dirs, &disk.logs.damaged);
     let compaction = CompactionParts {
@@ -386,12 +382,7 @@ fn repair_and_compaction(
     for (group, index) in damaged {
         repairs.report(*group, *index);
     }
-    let find_unread = Arc::clone(find_unread);
-    (
-        repairs.clone(),
-        snapshot_transfers.clone(),
-        LogJobs { compaction, repairs, snapshot_transfers, find_unread },
-    )
+    (repairs.clone(), snapshot_transfers.clone(), LogJobs { compaction, repairs, snapshot_transfers })
 }
 
 fn split_by_shard(

@@ -8,7 +8,6 @@ use super::parts::Parts;
 use super::scrubber::Scrubber;
 use crate::durable::secondary::Owner;
 use crate::env::{Job, Task};
-use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::compaction::worker::Worker;
@@ -20,7 +19,6 @@ pub(super) struct LogJobs {
     pub(super) compaction: CompactionParts,
     pub(super) repairs: Repairs,
     pub(super) snapshot_transfers: SnapshotTransfers,
-    pub(super) find_unread: FindUnread,
 }
 
 impl LogJobs {
@@ -45,8 +43,7 @@ impl LogJobs {
             SnapshotTransfers::run,
         ));
         tasks.push(env.start_restarting_job(Job::LogCleaner, self, |shared| {
-            Worker::new(shared.compaction, shared.snapshot_transfers, shared.repairs, shared.find_unread)
-                .run()
+            Worker::new(shared.compaction, shared.snapshot_transfers, shared.repairs).run()
         }));
         tasks
     }

@@ -18,7 +18,6 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::broker::via_store::share;
 use crate::env::{Job, Task};
-use crate::monitor::unread;
 use crate::node::parts::Parts;
 use crate::tier::worker;
 use crate::watch;
@@ -31,9 +30,7 @@ pub(super) fn start(
     registration: Registration,
     lagging: watch::Sender<Option<usize>>,
 ) -> Vec<Task<()>> {
-    let (env, broker, asked) = (&parts.env, &services.broker, Arc::downgrade(services));
-    // A node starts serving only once.
-    let _set = engine.find_unread.set(Box::new(move |groups| Box::pin(unread::find(asked.clone(), groups))));
+    let (env, broker) = (&parts.env, &services.broker);
     let announcing = (Arc::clone(&parts.config), Arc::clone(broker), lagging.subscribe());
     let mut tasks = Vec::new();
     tasks.extend(start_node_jobs(parts, engine, broker, registration, lagging));

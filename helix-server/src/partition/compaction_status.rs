@@ -10,8 +10,6 @@ pub(crate) enum Activity {
     #[default]
     Idle,
     Waiting,
-    /// A pass would be due, but a consumer has yet to read its records.
-    Unread,
     Running,
     Failed(String),
 }
@@ -45,6 +43,8 @@ pub(crate) struct CompactionStatus {
     /// Records below this offset may be much older than their arrival here says. `None` while this replica is
     /// catching up.
     pub(crate) copied_end: Option<i64>,
+    /// The end of a clean section that may hold spared records, and since when it has.
+    pub(crate) spares_section_since: Option<(i64, i64)>,
     /// The clean section has no bytes of the records below this offset.
     pub(crate) purged_start: i64,
     /// The leader has found that its permission fits this `min.compaction.lag.ms`.
@@ -65,8 +65,7 @@ impl CompactionStatus {
 
     /// A pass stays due from the first time that it was, through failures and new attempts.
     pub(crate) fn begin(&mut self, activity: Activity, now_ms: i64) {
-        self.due_since_ms = (!matches!(activity, Activity::Idle | Activity::Unread))
-            .then(|| self.due_since_ms.unwrap_or(now_ms));
+        self.due_since_ms = (activity != Activity::Idle).then(|| self.due_since_ms.unwrap_or(now_ms));
         self.activity = activity;
     }
 }

@@ -24,7 +24,6 @@ mod marker_windows;
 pub(crate) mod mirrored;
 pub(crate) mod news;
 pub(crate) mod partitioner;
-pub(crate) mod positions;
 pub mod producers;
 pub(crate) mod reader;
 pub(crate) mod reference;

@@ -20,7 +20,6 @@ use super::epochs::EpochCache;
 use super::marker_windows::MarkerWindows;
 use super::mirrored::Mirrored;
 use super::news::{News, Subscription, Subscriptions};
-use super::positions::Positions;
 use super::producers::{Refusals, Repeats};
 use super::segments::Segments;
 use super::slices::{self, Slice};
@@ -97,7 +96,6 @@ pub struct PartitionView {
     refusals: Mutex<Refusals>,
     repeats: Mutex<Repeats>,
     consumers: Mutex<Consumers>,
-    positions: Mutex<Positions>,
     transactions: Mutex<Transactions>,
     marker_windows: Mutex<MarkerWindows>,
     /// Held during a search for markers, so that readers of the same records share one.
@@ -165,7 +163,6 @@ impl PartitionView {
             refusals: Mutex::default(),
             repeats: Mutex::default(),
             consumers: Mutex::default(),
-            positions: Mutex::default(),
             transactions: Mutex::default(),
             marker_windows: Mutex::default(),
             marker_search: Mutex::default(),
@@ -401,11 +398,6 @@ impl PartitionView {
     /// Where the consumers are. Hold the lock only briefly.
     pub(crate) fn consumers(&self) -> MutexGuard<'_, Consumers> {
         self.consumers.lock()
-    }
-
-    /// The same for compaction.
-    pub(crate) fn positions(&self) -> MutexGuard<'_, Positions> {
-        self.positions.lock()
     }
 
     /// Registers to be notified when the high watermark or the leadership changes.

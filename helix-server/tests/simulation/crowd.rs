@@ -91,6 +91,7 @@ impl Clients {
             ledger: Arc::clone(ledger),
             plan: plan.compaction,
             node_count: plan.machines(),
+            begun: tokio::time::Instant::now(),
         };
         reading.spawn(keyed.clone().read());
         reading.spawn(keyed.clone().read());

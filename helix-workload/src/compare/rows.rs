@@ -439,8 +439,8 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "many-keys",
         title: "100 million keys in a compacted topic, then as many updates",
-        method: "one node with `helix.memory.bytes` of 512 MiB; one librdkafka producer writes values of 100 bytes to one partition as fast as \
-                 it can. Reads and writes include those that the page cache serves. The seconds are those of restoring the table",
+        method: "one node with `helix.memory.bytes` of 512 MiB; one librdkafka producer writes values of 100 bytes as fast as it can, to one \
+                 partition with `segment.bytes` of 1 MiB. Reads and writes include those that the page cache serves. The seconds are those of restoring the table",
         kafka: KafkaPart::Nothing,
         summary: &[MOVED_PER_BYTE, PEAK_MB],
         plotted: PEAK_MB,

@@ -28,8 +28,10 @@ const UPDATES_PER_KEY: u64 = 10;
 const SMALL_VALUE_BYTES: usize = 100;
 /// The default of both systems for `log.cleaner.backoff.ms`.
 const BACKOFF: Duration = Duration::from_secs(15);
-/// Apache Kafka never compacts its newest segment, which has 1 GiB by default.
+/// Both systems spare up to this many of the newest bytes, 1 GiB by default.
 const SEGMENT: (&str, &str) = ("segment.bytes", "134217728");
+/// The least that a topic may spare.
+const SMALL_SEGMENT: (&str, &str) = ("segment.bytes", "1048576");
 /// The default on a machine with 8 GiB. A table of 100 million keys would need five times as much.
 const BUDGET_BYTES: u64 = 512 << 20;
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
@@ -93,7 +95,7 @@ pub(super) fn many_keys(clusters: &mut Clusters, _: System) -> Result<Figures, C
     let cluster = start_helix(clusters, "many-keys", 1, &[("helix.memory.bytes", BUDGET_BYTES.to_string())])?;
     let (bootstrap, pid) = (cluster.bootstrap(), cluster.pids()[0]);
     let keys = clusters.scale().stored_bytes / SMALL_VALUE_BYTES as u64;
-    let topic = TopicSpec { replication_factor: Some(1), ..clusters.topic(1, &[COMPACT]) };
+    let topic = TopicSpec { replication_factor: Some(1), ..clusters.topic(1, &[SMALL_SEGMENT, COMPACT]) };
     let table = table_of(topic, keys, SMALL_VALUE_BYTES);
     table.create(&bootstrap)?;
     let disk = DiskWrites::begin(&[pid]);

@@ -1,6 +1,6 @@
 //! The calls of the group coordinator, and their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,8 +41,6 @@ pub(crate) enum GroupCall {
     List(Reply<Vec<ListedGroup>>),
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
-    /// The lowest offsets in these topics of the groups whose members read them.
-    ActiveOffsets(Arc<BTreeMap<Arc<str>, usize>>, Reply<BTreeMap<OffsetKey, i64>>),
     Delete(String, Reply<Result<(), GroupError>>),
     /// Writes a marker. The response says whether the groups have it.
     EndTransaction(Marker, Reply<bool>),
@@ -87,7 +85,6 @@ impl GroupCall {
             | Self::DescribeConsumers(..)
             | Self::List(_)
             | Self::Survey(_)
-            | Self::ActiveOffsets(..)
             | Self::EndTransaction(..)
             | Self::TopicsDeleted(_) => None,
         }

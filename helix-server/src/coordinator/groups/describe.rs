@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups, and the groups' metrics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Groups;
@@ -8,7 +8,6 @@ use super::call::{
     DescribedGroup, DescribedMember, GroupError, GroupMetrics, ListedGroup, OffsetMetrics, Reply,
 };
 use super::classic::membership::{Member, State};
-use super::committed::OffsetKey;
 use super::consumer::members::Members;
 use super::continuation::{Action, Effects};
 use super::offsets::{admit_tombstones, keep_one_write};
@@ -106,37 +105,6 @@ impl Groups {
             }
         });
         surveyed.collect()
-    }
-
-    /// `topics` come with their numbers of partitions. Members that have not committed may need everything.
-    pub(super) fn active_offsets(&self, topics: &BTreeMap<Arc<str>, usize>) -> BTreeMap<OffsetKey, i64> {
-        let mut lowest = BTreeMap::new();
-        let mut note = |key, offset: i64| {
-            lowest.entry(key).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
-        };
-        for group in self.groups.values() {
-            if group.is_empty() {
-                // Its members may be restarting.
-                group
-                    .offsets
-                    .iter()
-                    .filter(|(key, _)| topics.contains_key(&key.topic))
-                    .for_each(|(key, it)| note(key.clone(), it.offset.max(0)));
-                continue;
-            }
-            let mut read = BTreeMap::new();
-            if group.for_each_topic(|topic| read.extend(topics.get_key_value(topic))).is_none() {
-                read.extend(group.offsets.keys().filter_map(|key| topics.get_key_value(&key.topic)));
-            }
-            for (topic, partitions) in read {
-                for partition in (0..).take(*partitions) {
-                    let key = OffsetKey { topic: Arc::clone(topic), partition };
-                    let offset = group.offsets.get(&key).map_or(0, |it| it.offset.max(0));
-                    note(key, offset);
-                }
-            }
-        }
-        lowest
     }
 
     pub(super) fn delete(&mut self, id: &str, reply: Reply<Result<(), GroupError>>, effects: &mut Effects) {

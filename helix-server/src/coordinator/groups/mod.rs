@@ -272,7 +272,6 @@ impl Groups {
             GroupCall::Matched(_) => {}
             GroupCall::Share(group, call) => self.take_share_call(&group, call, now, effects),
             GroupCall::List(reply) => reply.send(self.list()),
-            GroupCall::ActiveOffsets(topics, reply) => reply.send(self.active_offsets(&topics)),
             GroupCall::Survey(reply) => reply.send(self.survey()),
             GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
             GroupCall::EndTransaction(marker, reply) => Self::write_marker(marker, reply, effects),

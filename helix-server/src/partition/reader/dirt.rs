@@ -101,8 +101,6 @@ fn state(
         ("running", "compacting")
     } else if status.activity == Activity::Waiting {
         ("waiting", "waiting for the passes of other partitions")
-    } else if status.activity == Activity::Unread {
-        ("unread", "an active consumer may not have read the dirty records yet")
     } else if end <= dirt.start {
         ("clean", "everything is compacted")
     } else if allowed < end && allowed >= view.stable_end() {
@@ -113,6 +111,8 @@ fn state(
         ("too_little", "less than helix.coordinator.log.bytes is dirty")
     } else if is_too_little(end) {
         ("too_little", "the dirty share is below min.cleanable.dirty.ratio")
+    } else if rules.spares_newest && allowed > dirt.start && (allowed >= end || !is_too_little(allowed)) {
+        ("too_new", "compaction spares the newest segment.bytes until they are older than segment.ms")
     } else if allowed < end {
         ("not_allowed", "waiting for the leader's next check, which needs log.cleaner.enable there")
     } else {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use helix_wal::ReadError;
 
 use super::parts::CompactionParts;
+use super::spared;
 use crate::config::compaction::TopicCompaction;
 use crate::partition::clean_section::CleanSection;
 use crate::partition::compaction_status::CompactionStatus;
@@ -17,12 +18,10 @@ use crate::partition::view::PartitionView;
 pub(super) struct Circumstances {
     pub(super) now_ms: i64,
     pub(super) least_log_bytes: u64,
-    /// Producers are refused soon, so any dirty record makes a pass due.
+    /// Producers are refused soon, so any dirty record makes a pass due, and none is spared.
     pub(super) is_disk_short: bool,
     /// Another replica is copying this clean section, and would have to start again if tombstones went.
     pub(super) is_source: bool,
-    /// The lowest offset that an active consumer has yet to read.
-    pub(super) first_unread: Option<i64>,
 }
 
 /// A pass that is due.
@@ -38,11 +37,14 @@ pub(super) struct PassPlan {
     pub(super) expired_end: i64,
     /// The share of the log in what the pass covers, in millionths.
     pub(super) dirty_ppm: u64,
-    /// `max.compaction.lag.ms` has passed.
-    pub(super) is_overdue: bool,
+    /// The bytes of that log if the disk is short, and else 0.
+    pub(super) urgent_bytes: u64,
+    /// `max.compaction.lag.ms` has passed, and may have passed for records after the end too.
+    pub(super) leaves_overdue: bool,
     /// The first cleaned segment may have deleted records, which have a deadline too.
     pub(super) purges: bool,
     rules: TopicCompaction,
+    segment_bytes: usize,
 }
 
 impl PassPlan {
@@ -52,6 +54,8 @@ impl PassPlan {
         !now.is_compacted()
             || now.compaction.min_lag_ms > self.rules.min_lag_ms
             || now.compaction.delete_retention_ms > self.rules.delete_retention_ms
+            || now.compaction.segment_ms > self.rules.segment_ms
+            || now.segment_bytes > self.segment_bytes
     }
 }
 
@@ -91,15 +95,18 @@ pub(super) fn plan(
     if !is_due(allowed.end) {
         return Ok(None);
     }
+    let spares = rules.spares_newest && !now.is_disk_short;
+    let spared = if spares { spared::start(parts, view, first_dirty, is_overdue)? } else { i64::MAX };
+    if (spares && spared::reach_into(view, &section, spared, now.now_ms)) || !is_due(allowed.end.min(spared))
+    {
+        return Ok(None);
+    }
     // The leader withdraws a permission only at its next check.
     let protected = parts.ages(view.dir()).first_protected(view)?;
-    let mut end = allowed.end.min(protected);
+    let mut end = allowed.end.min(spared).min(protected);
     if !is_urgent && end > first_dirty {
         end =
             end.min(kept_for_followers(parts, view, first_dirty, section.bytes().min(now.least_log_bytes))?);
-    }
-    if let Some(unread) = now.first_unread.filter(|unread| *unread < end && !now.is_disk_short) {
-        end = end.min(kept_for_consumers(parts, view, unread, is_overdue)?);
     }
     // A snapshot transfer may have brought young records into the clean section.
     let is_section_young = is_unfinished && allowed.end < section.end;
@@ -112,9 +119,11 @@ pub(super) fn plan(
         end,
         expired_end,
         dirty_ppm: dirt.ppm(end),
+        urgent_bytes: if now.is_disk_short { dirt.bytes(end) } else { 0 },
         rules,
+        segment_bytes: config.segment_bytes,
         purges,
-        is_overdue: is_overdue && end > first_dirty,
+        leaves_overdue: is_overdue && end > first_dirty && end < spared,
     };
     Ok((end > start && is_due(end) && !is_section_young).then_some(plan))
 }
@@ -133,20 +142,4 @@ fn kept_for_followers(
         .ages(view.dir())
         .stamped_within(view, newest, age_ms)?
         .max(parts.ages(view.dir()).arrived_within(view, age_ms)?))
-}
-
-/// Where the unread entries begin that could still be in Kafka's newest segment.
-fn kept_for_consumers(
-    parts: &CompactionParts,
-    view: &PartitionView,
-    unread: i64,
-    is_overdue: bool,
-) -> Result<i64, ReadError> {
-    let config = view.config();
-    // With the whole lag, further records would be overdue at the next check.
-    let lag_ms = config.compaction.max_lag_ms / if is_overdue { 2 } else { 1 };
-    let by_age = parts.ages(view.dir()).arrived_within(view, config.compaction.segment_ms.min(lag_ms))?;
-    let by_size = limits::first_within_newest(parts.wal(view), view.group, config.segment_bytes as u64)?;
-    let entry = limits::first_kept(parts.wal(view), view.group, unread.max(0))?;
-    Ok(entry.map_or(0, |(_, offset)| offset.0 as i64).max(by_age).max(by_size))
 }

@@ -2,9 +2,9 @@
 //! key.
 //!
 //! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and
-//! runs a `pass` over it. A replica that lacks a clean section, or has a damaged one, gets a
-//! `snapshot_transfer` from a `source`. Both write cleaned segments (`segment_writer`) and hand them to the
-//! shard, which alone changes sections (`shard/clean_section.rs`).
+//! runs a `pass` over it, up to the `spared` records. A replica that lacks a clean section, or has a damaged
+//! one, gets a `snapshot_transfer` from a `source`. Both write cleaned segments (`segment_writer`) and hand
+//! them to the shard, which alone changes sections (`shard/clean_section.rs`).
 
 pub(crate) mod ages;
 mod allow;
@@ -12,7 +12,6 @@ mod cleaner_copy;
 pub(super) mod copied;
 mod due;
 mod error;
-pub(crate) mod holds;
 pub(crate) mod parts;
 mod pass;
 mod repair;
@@ -21,4 +20,5 @@ mod select;
 pub(crate) mod snapshot_transfer;
 mod sorter;
 mod source;
+mod spared;
 pub(crate) mod worker;

@@ -1,19 +1,18 @@
 //! The task that runs a node's passes, a few at a time and the dirtiest partition first.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use helix_raft::GroupId;
-use helix_wal::SpaceClass;
+use helix_wal::{SpaceClass, Wal};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::due::{self, Circumstances, PassPlan};
 use super::error::CompactionError;
-use super::holds::{FindUnread, Holds, Unread};
 use super::parts::CompactionParts;
 use super::pass;
 use super::snapshot_transfer::SnapshotTransfers;
@@ -29,45 +28,42 @@ const SHORT_SEGMENTS: u64 = 8;
 /// A pass reads the whole partition, so one that fails is repeated ever more rarely, down to once in this time.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 
-/// A shorter `log.cleaner.backoff.ms` takes effect within this time.
+/// A shorter `log.cleaner.backoff.ms` takes effect within this time, and so does a disk that becomes short.
 const MAX_SLEEP: Duration = Duration::from_secs(2);
-
-/// The nodes are asked about consumers again after this time.
-const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
 
 /// Compacts the replicas of this node.
 pub(crate) struct Worker {
     parts: CompactionParts,
     transfers: SnapshotTransfers,
     repairs: Repairs,
-    find_unread: FindUnread,
-    holds: Holds,
     /// For a partition whose last pass failed: when the next may begin, the later pauses, and its [`state_of`].
     failures: HashMap<GroupId, (Instant, Backoff, (u64, i64))>,
 }
 
 impl Worker {
-    pub(crate) fn new(
-        parts: CompactionParts,
-        transfers: SnapshotTransfers,
-        repairs: Repairs,
-        find_unread: FindUnread,
-    ) -> Self {
-        Self { parts, transfers, repairs, find_unread, holds: Holds::default(), failures: HashMap::new() }
+    pub(crate) fn new(parts: CompactionParts, transfers: SnapshotTransfers, repairs: Repairs) -> Self {
+        Self { parts, transfers, repairs, failures: HashMap::new() }
     }
 
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
         let mut begun = Instant::now();
         loop {
+            // Spared records may fill a disk. Producers would be refused until the next check.
+            let short_disks = self.short_disks();
             while let Some(left) = self.parts.config.get().cleaner_backoff().checked_sub(begun.elapsed())
                 && !left.is_zero()
+                && self.short_disks() <= short_disks
             {
                 tokio::time::sleep(left.min(MAX_SLEEP)).await;
             }
             begun = Instant::now();
             self.check().await;
         }
+    }
+
+    fn short_disks(&self) -> usize {
+        self.parts.dirs.online().filter(|dir| is_short(&self.parts, &dir.wal)).count()
     }
 
     async fn check(&mut self) {
@@ -77,24 +73,22 @@ impl Worker {
         });
         let views = self.parts.partitions.all();
         views.iter().filter(|view| view.config().compacts).for_each(|view| self.note_copied(view));
-        let mut due = self.due(views, None).await;
-        due.order_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
-        let groups = Vec::from_iter(due.iter().map(|plan| plan.view.group));
-        let (mut held, mut asked_at) = (BTreeMap::new(), None::<Instant>);
+        let mut due = self.due(views).await;
+        // Once the largest have made room, the others spare their newest records again.
+        due.order_by_key(|plan| (Reverse((plan.urgent_bytes, plan.dirty_ppm)), plan.view.group));
         let mut running = FuturesUnordered::new();
-        for (number, earlier) in due.into_iter().enumerate() {
+        for earlier in due {
             while !self.has_room_beside(&earlier.view, running.len())
                 && let Some(ended) = running.next().await
             {
                 self.finish(ended);
             }
             // The passes before it may have taken long.
-            if asked_at.is_none_or(|at| at.elapsed() > MAX_ANSWER_AGE) {
-                held = self.find_held(&groups[number..]).await;
-                asked_at = Some(Instant::now());
-            }
-            if let Some(plan) = self.due(vec![earlier.view], held.get(&groups[number]).copied()).await.pop() {
-                let is_urgent = is_disk_short(&self.parts, &plan.view);
+            if let Some(plan) = self.due(vec![earlier.view]).await.pop() {
+                let is_urgent = is_short(&self.parts, self.parts.wal(&plan.view));
+                if is_urgent {
+                    self.parts.env.show_path("compacted_for_space");
+                }
                 running.push(compact(self.parts.clone(), plan, is_urgent));
             }
         }
@@ -117,15 +111,7 @@ impl Worker {
         status.copied_end = is_in_sync.then(|| status.copied_end.unwrap_or(view.log_end()));
     }
 
-    async fn find_held(&mut self, groups: &[GroupId]) -> BTreeMap<GroupId, i64> {
-        let unread = match self.find_unread.get() {
-            Some(find) => find(groups.to_vec()).await,
-            None => Unread::default(),
-        };
-        self.holds.update(groups, &unread, Instant::now())
-    }
-
-    async fn due(&self, mut views: Vec<Arc<PartitionView>>, first_unread: Option<i64>) -> Vec<PassPlan> {
+    async fn due(&self, mut views: Vec<Arc<PartitionView>>) -> Vec<PassPlan> {
         let has_failed = |group| self.failures.get(&group).is_some_and(|(due, ..)| Instant::now() < *due);
         views.retain(|view| {
             view.compactable().is_some()
@@ -144,17 +130,14 @@ impl Worker {
             least_log_bytes: self.parts.config.get().compaction_least_bytes,
             is_disk_short: false,
             is_source: false,
-            first_unread,
         };
         let (parts, transfers, repairs) = (self.parts.clone(), self.transfers.clone(), self.repairs.clone());
         let plan = move |view: Arc<PartitionView>| {
-            let (is_source, is_disk_short) = (transfers.is_source(view.group), is_disk_short(&parts, &view));
+            let (is_source, is_disk_short) =
+                (transfers.is_source(view.group), is_short(&parts, parts.wal(&view)));
             let plan = due::plan(&parts, &view, Circumstances { is_source, is_disk_short, ..now });
             let activity = match &plan {
-                Ok(None) if first_unread.is_some() => Activity::Unread,
                 Ok(None) => Activity::Idle,
-                // The consumers are asked next.
-                Ok(Some(_)) if view.compaction_status().activity == Activity::Unread => Activity::Unread,
                 Ok(Some(_)) => Activity::Waiting,
                 Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
             };
@@ -165,7 +148,7 @@ impl Worker {
         self.parts.dirs.unless_failed(planned).await.and_then(Result::ok).unwrap_or_default()
     }
 
-    fn finish(&mut self, Ended { view, end, is_overdue, begun, outcome }: Ended) {
+    fn finish(&mut self, Ended { view, end, leaves_overdue, begun, outcome }: Ended) {
         let group = view.group;
         // The replica may have been released or reset during the pass.
         let is_open = self.parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
@@ -176,7 +159,7 @@ impl Worker {
             Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
         };
         view.compaction_status().begin(activity, self.parts.env.unix_ms());
-        if is_overdue && outcome.is_ok() {
+        if leaves_overdue && outcome.is_ok() {
             // Old timestamps force one pass, not one at each check.
             view.compaction_status().copied_end = Some(0);
         }
@@ -201,21 +184,22 @@ impl Worker {
 struct Ended {
     view: Arc<PartitionView>,
     end: i64,
-    is_overdue: bool,
+    leaves_overdue: bool,
     begun: Instant,
     outcome: Result<(), CompactionError>,
 }
 
 async fn compact(parts: CompactionParts, plan: PassPlan, is_urgent: bool) -> Ended {
-    let (view, end, is_overdue, begun) = (Arc::clone(&plan.view), plan.end, plan.is_overdue, Instant::now());
+    let (view, end, leaves_overdue, begun) =
+        (Arc::clone(&plan.view), plan.end, plan.leaves_overdue, Instant::now());
     view.compaction_status().begin(Activity::Running, parts.env.unix_ms());
-    Ended { view, end, is_overdue, begun, outcome: pass::run(&parts, plan, is_urgent).await }
+    Ended { view, end, leaves_overdue, begun, outcome: pass::run(&parts, plan, is_urgent).await }
 }
 
 fn state_of(view: &PartitionView) -> (u64, i64) {
     (view.clean_section().version, view.log_start())
 }
 
-fn is_disk_short(parts: &CompactionParts, view: &PartitionView) -> bool {
-    parts.wal(view).check_space(SHORT_SEGMENTS * parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
+fn is_short(parts: &CompactionParts, wal: &Wal) -> bool {
+    wal.check_space(SHORT_SEGMENTS * parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
 }

@@ -136,20 +136,19 @@ async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_
 }
 
 #[tokio::test]
-async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
-    let directory = tempfile::tempdir().unwrap();
-    let settings =
-        ["log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "helix.levels.raise.after.ms=0"];
-    let arguments: Vec<&str> = settings.iter().flat_map(|setting| ["--set", *setting]).collect();
-    let node =
-        Node::of_release(Level::COMPACTION, directory.path(), [&free_address(), &free_address()], &arguments);
-    let mut connection = node.connect_to(TOPIC).await;
-    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
-    put(&mut connection, now_ms, "aa").await;
-    until_table(&mut connection, "1a").await;
-    put(&mut connection, now_ms, &"ab".repeat(100)).await;
-    until_table(&mut connection, "200a 201b").await;
-    node.end().await;
+async fn only_the_newest_segment_bytes_are_spared_and_they_leave_room_under_retention_bytes() {
+    for setting in ["log.segment.bytes=1048576", "log.retention.bytes=2097152"] {
+        let cluster = Cluster::start(&[AT_ONCE[0], AT_ONCE[1], EAGER[0], EAGER[1], ANY_TIME, setting]).await;
+        let mut connection = cluster.node.connect_to(TOPIC).await;
+        for key in ["x", "a", "a", "a", "a", "a", "a"] {
+            let large = Record { value: Some(vec![1; 280_000].into()), ..record(0, 1000, Some(key)) };
+            put_batch(&mut connection, batch(&[large])).await;
+        }
+        // Followers keep no more than the clean section has, which is less.
+        until_table(&mut connection, "0x 2a 3a 4a 5a 6a").await;
+        until_state(&cluster.node, "too_new").await;
+        assert_eq!(table(&mut connection).await, "0x 2a 3a 4a 5a 6a", "{setting}");
+    }
 }
 
 const AT_ONCE: [&str; 3] =
@@ -242,22 +241,14 @@ async fn until_state(node: &Node, state: &str) {
 }
 
 #[tokio::test]
-async fn what_an_open_connection_has_yet_to_read_stays_until_segment_ms() {
-    let cluster = Cluster::start(&["log.cleanup.policy=compact", EAGER[0], EAGER[1], ANY_TIME]).await;
+async fn updates_stay_until_segment_ms_without_any_consumer() {
+    let cluster = Cluster::start(&["log.cleanup.policy=compact", EAGER[0], ANY_TIME]).await;
     let mut connection = cluster.node.connect_to(TOPIC).await;
-    for (all, compacted, closes) in [("0a 1a", "1a", true), ("1a 2a 3a", "3a", false)] {
-        let mut slow = cluster.node.connect().await;
-        table(&mut slow).await;
-        put(&mut connection, 1000, "aa").await;
-        until_state(&cluster.node, "unread").await;
-        assert_eq!(table(&mut connection).await, all);
-        if closes {
-            drop(slow);
-        } else {
-            cluster.run(&format!("topics alter {TOPIC} --config segment.ms=1")).ok();
-        }
-        until_table(&mut connection, compacted).await;
-    }
+    put(&mut connection, 1000, "aabB").await;
+    until_state(&cluster.node, "too_new").await;
+    assert_eq!(table(&mut connection).await, "0a 1a 2b 3B");
+    cluster.run(&format!("topics alter {TOPIC} --config segment.ms=1")).ok();
+    until_table(&mut connection, "1a 3B").await;
 }
 
 #[tokio::test]
@@ -278,7 +269,7 @@ async fn a_minimum_lag_above_the_maximum_is_refused_unless_it_is_there_already()
 
 #[tokio::test]
 async fn a_reader_gets_past_an_aborted_batch_that_was_before_an_open_transaction() {
-    let cluster = Cluster::start(&[EAGER[0], FEW_COORDINATORS, "log.retention.ms=-1"]).await;
+    let cluster = Cluster::start(&[EAGER[0], EAGER[2], FEW_COORDINATORS, "log.retention.ms=-1"]).await;
     let mut first = Writer::new(&cluster.node, TOPIC, "first", 600_000).await;
     first.write("aborted", 1).await.unwrap();
     Writer::new(&cluster.node, TOPIC, "second", 600_000).await.write("open", 1).await.unwrap();

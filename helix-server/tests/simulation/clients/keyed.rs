@@ -1,6 +1,6 @@
 //! Clients of a compacted topic. A writer puts and deletes a few keys, and readers restore the table from the
-//! start of any replica. Each record that they get is a committed one, and at the end they have the newest value
-//! of each key, and no deleted key.
+//! start of any replica. Each record that they get is a committed one, and at the end they have the newest
+//! value of each key, no deleted key, and every value that is younger than `segment.ms`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +48,8 @@ pub(crate) struct Keyed {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) plan: Compaction,
     pub(crate) node_count: usize,
+    /// Each value begins with the milliseconds from here to its writing.
+    pub(crate) begun: Instant,
 }
 
 pub(crate) fn partition() -> Partition {
@@ -63,12 +65,18 @@ pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction, rep
     let mut configs = vec![("cleanup.policy", policy(plan))];
     if plan.is_eager {
         configs.extend([("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
+    } else {
+        configs.push(("segment.ms", plan.segment_ms));
     }
     admin::create_with(nodes, ledger, TABLE, (1, replicas), &configs).await;
     ledger.witness().keep_payloads(ledger.group(&partition()));
 }
 
 impl Keyed {
+    fn now_ms(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
     async fn pause(&self, longest_ms: u64) {
         let pause_ms = self.nodes.random(|random| random.random_range(0..=longest_ms));
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
@@ -135,7 +143,7 @@ impl Keyed {
         let Some(leader) = self.nodes.connect_to_leader(TABLE, 0).await else { return false };
         let batch = self.nodes.random(|random| {
             let is_future = self.plan.is_restless && random.random_ratio(1, 10);
-            batch(changes(random, self.plan.keys), if is_future { FUTURE_MS } else { PAST_MS })
+            batch(changes(random, self.plan.keys, self.now_ms()), if is_future { FUTURE_MS } else { PAST_MS })
         });
         let is_written = producer::write(&leader, &partition(), batch).await == Some(0);
         if self.plan.deletes && self.nodes.random(|random| random.random_ratio(1, 40)) {
@@ -204,11 +212,35 @@ impl Keyed {
         let sees_tombstones = is_in_time && !jumps.into_iter().any(has_happened);
         if !self.ledger.has_lost(&partition())
             && let Err(text) = check(&read, &self.committed(), log_start..end, sees_tombstones)
+                .and_then(|()| self.check_spared(&read, log_start..end))
         {
             self.ledger.report_violation(format!("node {}, compacted topic: {text}", place + 1));
         }
         self.ledger.witness().reach(Path::TableRestored);
         Some(read)
+    }
+
+    /// The reader has all young values, unless a maximum lag, a short disk or a clock may have ended that.
+    fn check_spared(&self, read: &Records, range: std::ops::Range<i64>) -> Result<(), String> {
+        let (witness, committed) = (self.ledger.witness(), self.committed());
+        let seen = witness.seen();
+        let is_overridden =
+            [Path::CompactedForSpace, Path::ClockTurned].into_iter().any(|it| seen.count(it) > 0);
+        if self.plan.is_eager || self.plan.is_restless || is_overridden {
+            return Ok(());
+        }
+        let (segment_ms, newest) = (self.plan.segment_ms.parse::<u64>().expect("a number"), newest(read));
+        for (offset, (key, value)) in committed.range(range) {
+            let Some(written) = value.as_ref().and_then(|it| it.first_chunk()) else { continue };
+            let age_ms = self.now_ms() - u64::from_be_bytes(*written);
+            if age_ms < segment_ms && !read.contains_key(offset) {
+                return Err(format!("the record at {offset} is compacted after {age_ms} of {segment_ms} ms"));
+            }
+            if age_ms < segment_ms && newest.get(key).is_some_and(|(last, _)| last > offset) {
+                witness.reach(Path::UpdateSpared);
+            }
+        }
+        Ok(())
     }
 
     fn committed(&self) -> Records {
@@ -268,14 +300,12 @@ fn decode(mut batches: Bytes) -> Records {
         .collect()
 }
 
-fn changes(random: &mut SmallRng, keys: u32) -> Vec<Change> {
+fn changes(random: &mut SmallRng, keys: u32, now_ms: u64) -> Vec<Change> {
     let count = random.random_range(1..=8);
     let change = |_| {
         let key = random.random_range(0..keys).to_string().into();
-        (
-            Some(key),
-            random.random_bool(0.7).then(|| vec![random.random(); random.random_range(0..400)].into()),
-        )
+        let filling: Vec<u8> = vec![random.random(); random.random_range(0..400)];
+        (Some(key), random.random_bool(0.7).then(|| [&now_ms.to_be_bytes()[..], &filling].concat().into()))
     };
     (0..count).map(change).collect()
 }

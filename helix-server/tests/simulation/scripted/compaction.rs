@@ -14,7 +14,8 @@ pub(super) const MARKED: &str = "a value that is nowhere else";
 pub(super) async fn table(world: &World) -> Keyed {
     let (ledger, plan) = (Ledger::new(Arc::clone(&world.witness)), Plan::new(0, 0).compaction.at_once());
     keyed::create(&world.nodes, &ledger, plan, 3).await;
-    Keyed { nodes: world.nodes.clone(), ledger, plan, node_count: world.machines.len() }
+    let (node_count, begun) = (world.machines.len(), tokio::time::Instant::now());
+    Keyed { nodes: world.nodes.clone(), ledger, plan, node_count, begun }
 }
 
 /// Writes one batch, and gives the replicas the time for two passes.
@@ -81,6 +82,28 @@ fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
         put(&world, &[("c", Some(&"-".repeat(5000)))]).await;
         world.machines[2].damage_bytes(MARKED.as_bytes());
         assert_eq!(keys_after_transfer(&world, &table, 2).await, ["a", "b", "c"]);
+    });
+}
+
+#[test]
+fn the_newest_updates_are_spared_after_the_repair_of_a_log() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let table = table(&world).await;
+        moves::stop(&mut world.machines[2]).await;
+        world.machines[2].delay_cleaner();
+        world.machines[2].start();
+        tokio::time::sleep(5 * SETTLED).await;
+        put(&world, &[("b", Some(MARKED))]).await;
+        admin::configure(&world.nodes, Some(TABLE), &[("segment.ms", "60000")]).await;
+        put(&world, &[("a", Some("1")), ("a", Some(&"-".repeat(5000)))]).await;
+        world.machines[2].damage_bytes(MARKED.as_bytes());
+        assert_eq!(keys_after_transfer(&world, &table, 2).await, ["b", "a", "a"]);
+        admin::configure(&world.nodes, None, &[("log.cleaner.backoff.ms", "300")]).await;
+        tokio::time::sleep(30 * SETTLED).await;
+        assert_eq!(offsets(&table, 2).await, [0, 1, 2]);
+        tokio::time::sleep(40 * SETTLED).await;
+        assert_eq!(offsets(&table, 2).await, [0, 2]);
     });
 }
 

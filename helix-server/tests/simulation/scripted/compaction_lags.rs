@@ -3,7 +3,8 @@
 use super::compaction::{MARKED, offsets, put, put_at, table};
 use super::moves::{settle, stop};
 use super::*;
-use crate::clients::keyed::{self, FUTURE_MS, Keyed, TABLE};
+use crate::clients::keyed::{self, FUTURE_MS, Keyed, PAST_MS, TABLE};
+use crate::clients::mover;
 
 const TWICE: [(&str, Option<&str>); 2] = [("a", Some("1")), ("a", Some("2"))];
 
@@ -30,6 +31,43 @@ fn the_minimum_lag_counts_from_the_arrival_also_across_a_restart() {
         world.machines.iter_mut().for_each(|machine| machine.start());
         assert_eq!(counts_after(&table, 20).await, [2; 3]);
         assert_eq!(counts_after(&table, 20).await, [1; 3]);
+    });
+}
+
+#[test]
+fn updates_are_spared_from_their_arrival_until_segment_ms_also_across_a_restart() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let table = table(&world).await;
+        set(&world, &[("segment.ms", "80000")]).await;
+        put(&world, &TWICE).await;
+        put_at(&world, &TWICE, FUTURE_MS).await;
+        assert_eq!(counts_after(&table, 40).await, [4; 3]);
+        world.machines.iter_mut().for_each(|machine| machine.kill_process());
+        settle().await;
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        assert_eq!(counts_after(&table, 20).await, [4; 3]);
+        assert_eq!(counts_after(&table, 25).await, [1; 3]);
+    });
+}
+
+#[test]
+fn the_maximum_lag_ends_the_sparing_and_does_not_start_again_on_a_new_replica() {
+    block_on(async {
+        let (world, named) = (calm_cluster(0).await, (TABLE.to_owned(), 0));
+        let table = table(&world).await;
+        while !mover::reassign(&world.nodes, &named, Some(&[1])).await {}
+        set(&world, &[("segment.ms", "3600000"), ("max.compaction.lag.ms", "100000")]).await;
+        settle().await;
+        // The simulation began at this time.
+        put_at(&world, &TWICE, PAST_MS + 86_400_000).await;
+        tokio::time::sleep(70 * SETTLED).await;
+        while !mover::reassign(&world.nodes, &named, Some(&[1, 2])).await {}
+        let counts = async || [offsets(&table, 0).await.len(), offsets(&table, 1).await.len()];
+        settle().await;
+        assert_eq!(counts().await, [2; 2]);
+        tokio::time::sleep(30 * SETTLED).await;
+        assert_eq!(counts().await, [1; 2]);
     });
 }
 
@@ -63,7 +101,9 @@ fn timestamps_neither_hasten_nor_postpone_the_maximum_lag() {
 
 #[test]
 fn new_settings_withdraw_what_was_allowed_even_from_a_running_pass() {
-    for setting in [("min.compaction.lag.ms", "3600000"), ("cleanup.policy", "delete")] {
+    for setting in
+        [("min.compaction.lag.ms", "3600000"), ("segment.ms", "3600000"), ("cleanup.policy", "delete")]
+    {
         block_on(async {
             let world = calm_cluster(0).await;
             let table = table(&world).await;

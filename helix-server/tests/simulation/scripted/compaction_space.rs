@@ -129,6 +129,22 @@ fn a_pass_needs_no_room_for_all_keys() {
 }
 
 #[test]
+fn only_the_replica_with_a_short_disk_spares_nothing_and_it_waits_for_no_check() {
+    block_on(async {
+        let mut world = cluster().await;
+        let table = table(&world).await;
+        admin::configure(&world.nodes, Some(TABLE), &[("segment.ms", "3600000")]).await;
+        put(&world, &[("a", Some("1")), ("a", Some("2"))]).await;
+        admin::configure(&world.nodes, None, &[("log.cleaner.backoff.ms", "300000")]).await;
+        settle().await;
+        assert_eq!(offsets(&table, 2).await, [0, 1]);
+        world.machines[2].fill_disk(100_000);
+        tokio::time::sleep(30 * SETTLED).await;
+        assert_eq!([offsets(&table, 0).await, offsets(&table, 2).await], [vec![0, 1], vec![1]]);
+    });
+}
+
+#[test]
 fn damage_that_nobody_reads_is_found_and_repaired() {
     block_on(async {
         let world = cluster().await;

@@ -57,6 +57,8 @@ paths! {
     ClockTurned,
     LastingSickness,
     Compacted,
+    CompactedForSpace,
+    UpdateSpared,
     TombstonesRemoved,
     SectionTransferred,
     TableRestored,
@@ -94,6 +96,7 @@ impl Path {
     /// The path that a node reports with this name.
     pub(super) fn named(name: &str) -> Self {
         match name {
+            "compacted_for_space" => Self::CompactedForSpace,
             "reference_sent" => Self::ReferenceSent,
             "append_dropped" => Self::AppendDropped,
             "forwarded_reference" => Self::ForwardedReference,

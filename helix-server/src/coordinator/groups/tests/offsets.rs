@@ -75,24 +75,3 @@ fn offsets_are_deleted_with_their_topic() {
     world.commit();
     assert_eq!((world.committed("topic"), world.committed("other")), (None, Some(5)));
 }
-
-#[test]
-fn what_members_read_and_what_a_stopped_group_has_committed_holds_up_compaction() {
-    for (has_members, expected) in [
-        (true, vec![(key("topic"), 5), (OffsetKey { partition: 1, ..key("topic") }, 0)]),
-        (false, vec![(key("other"), 5), (key("topic"), 5)]),
-    ] {
-        let mut world = World::new();
-        let (member, generation) =
-            if has_members { (world.stable(1)[0].member.clone(), 1) } else { (String::new(), -1) };
-        for topic in ["topic", "other"] {
-            world.commit_offset(&member, generation, offset(topic, 5));
-        }
-        world.commit();
-        let topics = Arc::new([("topic".into(), 2), ("other".into(), 1)].into());
-        assert_eq!(
-            Vec::from_iter(world.call(|reply| GroupCall::ActiveOffsets(topics, reply)).now()),
-            expected
-        );
-    }
-}
