@@ -4,10 +4,6 @@
 {{ if .Values.logins.secret }}SASL_SSL{{ else if .Values.tls.secret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
-{{- define "helix.peerSecurity" -}}
-{{ if .Values.tls.peerSecret }}{{ .Values.tls.peerSecurity }}{{ else }}plain{{ end }}
-{{- end }}
-
 {{/* A node's volumes, each mounted at /NAME. Values reused from an earlier chart lack the number. */}}
 {{- define "helix.dataVolumes" -}}
 data{{ range untilStep 1 (.Values.storage.volumes | default 1 | int) 1 }} data{{ add1 . }}{{ end }}
@@ -20,7 +16,6 @@ data{{ range untilStep 1 (.Values.storage.volumes | default 1 | int) 1 }} data{{
 listeners: INTERNAL://0.0.0.0:9092{{ if .Values.external.enabled }},EXTERNAL://0.0.0.0:9094{{ end }}
 listener.security.protocol.map: INTERNAL:{{ $protocol }},EXTERNAL:{{ $protocol }}
 peer-listen: 0.0.0.0:19092
-helix.peer.security: {{ include "helix.peerSecurity" . }}
 helix.console.hosts: {{ $name }},{{ $name }}.{{ .Release.Namespace }},{{ $service }},{{ $service }}.cluster.local
 {{- if .Values.tls.secret }}
 ssl.keystore.location: /etc/helix/tls
@@ -35,7 +30,9 @@ listener.name.internal.helix.also.accept: PLAINTEXT
 listener.name.external.helix.also.accept: PLAINTEXT
 {{- end }}
 {{- end }}
+{{- /* The chart never names `plain` by itself, so nodes refuse to start if these values are forgotten. */}}
 {{- if .Values.tls.peerSecret }}
+helix.peer.security: {{ .Values.tls.peerSecurity }}
 helix.peer.ssl.keystore.location: /etc/helix/peer
 helix.peer.ssl.truststore.location: /etc/helix/peer
 {{- end }}
@@ -79,6 +76,8 @@ helix.remote.store: {{ quote . }}
   {{- /* Helm would print large numbers with an exponent. */}}
   {{- $_ := set $all $name (kindIs "string" $value | ternary $value (toJson $value)) }}
 {{- end }}
+{{- /* A node that has enforced ACLs starts without them only with this empty line. */}}
+{{- if eq (toString .Values.logins.acls) "false" }}{{ $_ := merge $all (dict "authorizer.class.name" "") }}{{ end }}
 {{- range $name, $value := $all }}
 {{ $name }}={{ $value | replace `\` `\\` | replace "\n" `\n` | replace "\r" `\r` }}
 {{- end }}

@@ -6,7 +6,7 @@
 
   {{- $lost := list }}
   {{- range list "helix.users.file" "authorizer.class.name" "ssl.keystore.location" "helix.peer.security=tls" }}
-    {{- $line := print "(?m)^" . }}
+    {{- $line := print "(?m)^" . (contains "=" . | ternary "" `=\S`) }}
     {{- if and (regexMatch $line $old) (not (regexMatch $line $new)) }}{{ $lost = append $lost . }}{{ end }}
   {{- end }}
   {{- $settings := include "helix.newSettings" $ | splitList " " }}
@@ -23,9 +23,9 @@
     {{- fail (printf "The nodes would lose %s: add --reuse-values or your file of values. If you want less security, set %slessSecureRevision=%s." (join ", " $lost) (include "helix.prefix" $) $next) }}
   {{- end }}
 
-  {{- $before := regexFind `helix.peer.security=\w+` $old | trimPrefix "helix.peer.security=" }}
-  {{- $after := include "helix.peerSecurity" $ }}
-  {{- if and $before (ne $before $after) (ne $after "both") }}
+  {{- $before := regexFind `helix.peer.security=\w+` $old | trimPrefix "helix.peer.security=" | default "plain" }}
+  {{- $after := regexFind `helix.peer.security=\w+` $new | trimPrefix "helix.peer.security=" | default "plain" }}
+  {{- if and $old (ne $before $after) (ne $after "both") }}
     {{- if ne $before "both" }}
       {{- fail "Restarted nodes could not reach the others: first upgrade with tls.peerSecret and tls.peerSecurity=both." }}
     {{- else if ne .status.currentRevision .status.updateRevision }}

@@ -137,6 +137,9 @@ def values():
         "storage.volumes=2,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/data2": "outside /data2",
     }.items():
         assert advice in refusal(f"helm template {CHART} --set {invalid}"), invalid
+    # Forgotten values must not open the nodes by name.
+    assert not re.search("authorizer.class.name|helix.peer.security", run(f"helm template {CHART}"))
+    assert "authorizer.class.name=\n" in run(f"helm template {CHART} --set {SECURED},logins.acls=false")
 
 
 def consent(command):
