@@ -30,15 +30,9 @@ fn main() -> ExitCode {
     }
     match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
-        Ok(Command::Check(config)) => match node::check_files(&Env::real(), &config)
-            .map_err(node::NodeError::from)
-            .and_then(|()| node::check_directory(&config))
-        {
-            Ok(()) => match node::check_store(&Env::real(), &config) {
-                Ok(()) => print_config(&config.for_machine(Env::real().memory_bytes())),
-                Err(error) => fail(&error),
-            },
-            Err(error) => fail(&error),
+        Ok(Command::Check(config)) => match check(&config) {
+            Ok(warnings) => print_config(&config.for_machine(Env::real().memory_bytes()), &warnings),
+            Err(error) => fail(&*error),
         },
         Ok(Command::WalDump { data_dir, json: false }) => inspect_log(&data_dir, Inspection::Dump),
         Ok(Command::WalDump { data_dir, json: true }) => inspect_log(&data_dir, Inspection::DumpJson),
@@ -172,8 +166,17 @@ fn print_user(name: &str, hash: ScramHash) -> ExitCode {
     }
 }
 
+/// Finds what would keep a node from starting or from using its store. Returns warnings.
+fn check(config: &ServerConfig) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+    node::check_files(&Env::real(), config)?;
+    let warnings = node::check_last_start(config)?;
+    node::check_directory(config)?;
+    node::check_store(&Env::real(), config)?;
+    Ok(warnings)
+}
+
 /// Prints every value in force with its source, then the notes for the operator.
-fn print_config(config: &ServerConfig) -> ExitCode {
+fn print_config(config: &ServerConfig, warnings: &[String]) -> ExitCode {
     let values: Vec<_> = effective(&config.clone().for_new_cluster())
         .into_iter()
         .map(|entry| {
@@ -189,6 +192,9 @@ fn print_config(config: &ServerConfig) -> ExitCode {
     }
     for note in &config.provenance.notes {
         text += &format!("{}: {}\n", if note.is_warning { "warning" } else { "note" }, note.text);
+    }
+    for warning in warnings {
+        text += &format!("warning: {warning}\n");
     }
     text += "The configuration is valid.\n";
     match std::io::stdout().lock().write_all(text.as_bytes()) {

@@ -179,7 +179,8 @@ def hear_of_a_failure_after_closing_its_dialog(user: User) -> None:
 def enforce_acls(cluster: Cluster) -> None:
     def restart(*settings: str) -> None:
         cluster.kill(*NODES)
-        cluster.more_settings = ["authorizer.class.name=StandardAuthorizer", *settings]
+        cluster.more_settings = ["authorizer.class.name=StandardAuthorizer", "helix.peer.security=plain"]
+        cluster.more_settings += settings
         cluster.start(*NODES)
 
     cluster.start(2, 3)

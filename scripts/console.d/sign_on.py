@@ -188,6 +188,7 @@ def tour(browser: Browser, cluster: Cluster, modules: Path, first_port: int) -> 
     own = [f"issuer={issuer}", f"console.url={url}", "client.id=helix", f"client.secret.file={secret_file}"]
     cluster.more_settings = [f"helix.console.oidc.{it}" for it in [*own, "scopes=groups", "group.acls=true"]]
     cluster.more_settings += ["authorizer.class.name=StandardAuthorizer", "super.users=User:sso:alice"]
+    cluster.more_settings.append("helix.peer.security=plain")
     with provider(modules, provider_port, url), Balancer(balancer_port, cluster.http) as balancer:
         cluster.start(*NODES)
         site = Site(browser, cluster, url, issuer)

@@ -1,14 +1,14 @@
 //! What makes a cluster less safe than it looks: nodes that differ, and replicas that share a rack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Broker;
 use super::move_report::names;
-use crate::config::HostPort;
 use crate::config::agreement::{AllSettings, Difference};
 use crate::config::leader_racks::LeaderRacks;
 use crate::config::topic::{LEADER_RACKS, TopicConfig};
+use crate::config::{HostPort, kept};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_coordinated};
 use crate::ids::NodeId;
@@ -26,6 +26,7 @@ impl Broker {
             let advice = "With the right DescribeConfigs on the cluster, you see which.".to_owned();
             all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
         }
+        all.extend(kept_values(&image, &settings, sees_configs));
         all.extend(self.stopped_cleaner(&image));
         all.extend(self.shared_address(&image));
         all.extend(self.unfit_dead_letter_topics(sees_configs));
@@ -93,6 +94,27 @@ fn difference(Difference { name, nodes_by_value, in_force }: &Difference, settin
         );
     }
     Warning { title: format!("Nodes differ in {name}"), advice }
+}
+
+fn kept_values(image: &ClusterImage, settings: &AllSettings, sees_configs: bool) -> Vec<Warning> {
+    let mut nodes_by_value: BTreeMap<(&str, &str), Vec<NodeId>> = BTreeMap::new();
+    for (node, (own, _)) in settings {
+        for value in own.unnamed(*node).into_iter().filter(|(name, _)| !image.is_altered(*node, name)) {
+            nodes_by_value.entry(value).or_default().push(*node);
+        }
+    }
+    if !sees_configs && !nodes_by_value.is_empty() {
+        let advice = "With the right DescribeConfigs on the cluster, you see which.".to_owned();
+        return vec![Warning { title: "A node keeps a setting whose line is missing".to_owned(), advice }];
+    }
+    let warning = |((name, value), nodes): ((&str, &str), Vec<NodeId>)| {
+        let (subject, verb) = if nodes.len() == 1 { ("Node", "keeps") } else { ("Nodes", "keep") };
+        Warning {
+            title: format!("{subject} {} {verb} {name}={value}, whose line is missing", names(nodes)),
+            advice: format!("{}.", kept::advice(name)),
+        }
+    };
+    nodes_by_value.into_iter().map(warning).collect()
 }
 
 fn guards(settings: &AllSettings) -> impl Iterator<Item = Warning> {

@@ -8,6 +8,7 @@ use super::authorizer::AuthorizerMode;
 use super::classes::HAS_BANS;
 use super::cordons;
 use super::kind::list;
+use super::lines;
 use super::listeners::ListenerConfig;
 use super::properties::{self, BrokerConfig};
 use super::settings::ServerConfig;
@@ -26,7 +27,7 @@ pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(crate) values: Values,
-    /// The values that are never inherited, and the node's log directories.
+    /// The values that are never inherited, the node's log directories, and what its next start needs to know.
     pub(crate) compared: Values,
     /// What it demands of clients. Releases compare these texts, so they never change.
     pub(crate) guards: BTreeSet<String>,
@@ -86,7 +87,7 @@ impl Declared {
         });
         let is_compared = |name: &str| shared::all().any(|it| it == (name, Rule::Compared));
         let (mut compared, values): (Values, Values) = values.partition(|(name, _)| is_compared(name));
-        compared.extend(cordons::declared(config));
+        compared.extend(cordons::declared(config).chain(lines::registered(config)));
         compared.extend(broker.connection_limits().shuts_out().then(|| (HAS_BANS.into(), true.to_string())));
         Self { values, compared, guards: Self::guards(config) }
     }
@@ -108,11 +109,18 @@ impl Declared {
         let guards = guards.into_iter().filter(|(has, _)| *has).map(|(_, guard)| guard.to_owned());
         let closed = config.listeners.iter().filter(|listener| !listener.is_open());
         let logins = closed.flat_map(|listener| {
-            let ways = listener.mechanisms.iter().map(|it| it.name()).chain(["a login"]);
-            ways.map(|way| format!("{way} on listener {}", listener.name.to_uppercase()))
+            let name = listener.name.to_uppercase();
+            let ways =
+                listener.mechanisms.iter().map(move |way| format!("{} on listener {name}", way.name()));
+            ways.chain([login_guard(&listener.name)])
         });
         guards.chain(logins).collect()
     }
+}
+
+/// The guard of a listener whose clients must prove who they are.
+pub(crate) fn login_guard(listener: &str) -> String {
+    format!("a login on listener {}", listener.to_uppercase())
 }
 
 /// The nodes of a cluster at one moment.

@@ -32,6 +32,26 @@ applied when it was elected.
 
 ";
 
+const MISSING_LINES: &str = "
+## When a line is missing
+
+A node compares its file, flags and variables with those of its last start, and so do `helix-server check` and `doctor`.
+A line that was overridden then, such as `log.retention.hours` beside `log.retention.ms`, counts as missing too.
+
+**It keeps a value if the default may delete more**, and `cluster health` warns until you set the property again, in the
+configuration or with `configs set`. `configs unset` then works as in Kafka. These properties are kept: KEEPING.
+
+**It refuses to start if it would be more open.** To open it on purpose, start it once with the line that the refusal
+names. An empty variable counts as missing, so use the file or `--set` for an empty value.
+
+| it had | it needs |
+|--|--|
+| enforced ACLs | `authorizer.class.name=`, with an empty value |
+| a listener with logins or client certificates | `listeners`, and for that listener its protocol or `ssl.client.auth` |
+| `helix.peer.security=tls` | `helix.peer.security` |
+| `max.connections.per.ip=0` | `max.connections.per.ip` |
+";
+
 const TOPICS_HEAD: &str = "
 ## Topic configurations
 
@@ -155,6 +175,8 @@ fn page() -> String {
     table(&mut out, &columns, own.into_iter().map(property_row));
     out.push_str(SHARED_HEAD);
     table(&mut out, &["effective value", "properties"], SHARED.iter().map(shared_row));
+    let keeping = super::lines::KEEPING.map(|name| format!("`{name}`")).join(", ");
+    out.push_str(&MISSING_LINES.replace("KEEPING", &keeping));
     out.push_str(TOPICS_HEAD);
     let why = |property: &TopicProperty| match property.effect {
         Effect::NoneNeeded(why) | Effect::NoEffect(why) => Some(why),

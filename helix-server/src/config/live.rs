@@ -9,7 +9,9 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 
 use super::address::HostPort;
-use super::agreement::{self, AllSettings, Bequest, Comparison, Declared, Difference, Inherited};
+use super::agreement::{
+    self, AllSettings, Bequest, Comparison, Declared, Difference, Inherited, NodeSettings,
+};
 use super::connection_limits;
 use super::inert::{self, Inert};
 use super::kind::{ConfigKind, Valid, parse};
@@ -44,7 +46,7 @@ pub struct LiveConfig {
     in_force: ArcSwap<BrokerConfig>,
     /// The default of `default.replication.factor`, which depends on the cluster.
     default_replicas: AtomicI16,
-    declared: Declared,
+    declared: ArcSwap<Declared>,
     nodes: ArcSwap<AllSettings>,
 }
 
@@ -257,7 +259,7 @@ impl LiveConfig {
         let in_force = ArcSwap::from_pointee(started.broker.clone());
         let default_replicas = AtomicI16::new(BrokerConfig::default().default_replication_factor);
         Self {
-            declared: Declared::of(&started),
+            declared: ArcSwap::from_pointee(Declared::of(&started)),
             started,
             in_force,
             default_replicas,
@@ -292,6 +294,7 @@ impl LiveConfig {
             config.default_replication_factor = config.default_replication_factor.max(of_cluster);
         }
         self.inherited().iter().for_each(|(name, (value, _))| agreement::put(&mut config, name, value));
+        self.declared().kept().for_each(|(name, value)| agreement::put(&mut config, name, value));
         config
     }
 
@@ -299,14 +302,32 @@ impl LiveConfig {
     pub(crate) fn follow(&self, mut nodes: AllSettings) {
         // They may be those of an earlier process.
         if let Some((own, _)) = nodes.get_mut(&self.started.node_id) {
-            own.declare(self.declared.clone());
+            own.declare(Declared::clone(&self.declared()));
         }
         self.nodes.store(Arc::new(nodes));
     }
 
     /// What this process tells the other nodes of its settings.
-    pub(crate) const fn declared(&self) -> &Declared {
-        &self.declared
+    pub(crate) fn declared(&self) -> Arc<Declared> {
+        self.declared.load_full()
+    }
+
+    /// Sets that, with the values that the node keeps of its last start. [`Self::join`] applies them.
+    pub(crate) fn declare(&self, declared: Declared) {
+        self.declared.store(Arc::new(declared));
+    }
+
+    /// Ends the kept values that were altered since, and keeps those of a former disk. `registered` must be from
+    /// current metadata.
+    pub(crate) fn revise(&self, registered: &NodeSettings, is_altered: impl Fn(&str) -> bool) {
+        let declared = self.declared();
+        if declared.may_change() {
+            let earlier = NodeSettings {
+                declared: Declared::clone(&declared),
+                inherited: registered.inherited.clone(),
+            };
+            self.declare(Declared::after(&self.started, &earlier, is_altered));
+        }
     }
 
     pub(crate) fn inherited(&self) -> Inherited {
@@ -328,7 +349,7 @@ impl LiveConfig {
 
     /// What this node inherits from these. What is altered for all may be unset again, so it doesn't count.
     pub(crate) fn inheritance(&self, nodes: &AllSettings) -> Inherited {
-        self.compare(nodes, &Overrides::new()).inheritance(&self.declared)
+        self.compare(nodes, &Overrides::new()).inheritance(&self.declared())
     }
 
     pub(crate) fn differences(&self, nodes: &AllSettings, everywhere: &Overrides) -> Vec<Difference> {
@@ -441,10 +462,13 @@ impl LiveConfig {
         }
     }
 
-    /// The value with which the node was started, if it was set or inherited.
+    /// The value with which the node was started, if it was set, kept or inherited.
     pub(super) fn given_value(&self, shown: Shown) -> Option<String> {
         let provenance = &self.started.provenance;
         let given = |name| provenance.places.contains_key(name);
+        if let Some((_, value)) = self.declared().kept().find(|(name, _)| *name == shown.name()) {
+            return Some(value.to_owned());
+        }
         match shown {
             Shown::Property(property) if given(property.name) => property.value(&self.started.broker),
             Shown::Setting(setting) if given(setting.flag) => (setting.value)(&self.started),
@@ -622,9 +646,9 @@ mod tests {
         assert_eq!(resolved(), (true, 3_000_000));
     }
 
-    fn member(values: &[(&str, &str)]) -> (agreement::NodeSettings, Overrides) {
+    fn member(values: &[(&str, &str)]) -> (NodeSettings, Overrides) {
         (
-            agreement::NodeSettings { declared: started(values).declared, inherited: Some([].into()) },
+            NodeSettings { declared: Declared::of(started(values).started()), inherited: Some([].into()) },
             [].into(),
         )
     }

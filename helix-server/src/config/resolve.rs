@@ -17,7 +17,7 @@ use super::tiering;
 use super::topic::TopicConfigError;
 use super::units::Quantity;
 use super::{access, dev, environment, file, inert, suggest, topic_defaults, translate};
-use super::{connection_limits, first_start, jaas_users, kafka_volume, primary_dir};
+use super::{connection_limits, first_start, jaas_users, kafka_volume, lines, peer_port, primary_dir};
 use crate::ordered::OrderBy;
 use crate::secrets::is_secret;
 
@@ -75,6 +75,7 @@ impl Gathered {
         notes.extend(of_kafka.notes);
         problems.extend(of_kafka.problems);
         given.order_by_key(|given| given.source); // stable: order within a source is kept
+        let lines = lines::watched(&given);
         let (warnings, refusals) = first_start::check(&given, dev_directory.is_some());
         notes.extend(warnings);
         // The image's values only fill gaps: nothing else may give way to them, or conflict with them.
@@ -103,6 +104,7 @@ impl Gathered {
             lacks_settings,
             lacks_listeners,
             used: translated.used,
+            lines,
             ..Reader::default()
         };
         reader.raw.image_data_dir = overridden_by_file(&given, "data-dir").map(PathBuf::from);
@@ -123,6 +125,7 @@ impl Gathered {
         reader.problems.extend(refusals);
         hide_user_info(&mut reader.problems, &given);
         let mut config = reader.finish()?;
+        peer_port::settle(&mut config).map_err(|problem| ConfigErrors(vec![problem]))?;
         drop_dormant_users(&mut config, is_new_with_users);
         Ok(config)
     }
@@ -174,6 +177,7 @@ struct Reader {
     /// Where each value in force was set.
     places: BTreeMap<&'static str, String>,
     inert: BTreeMap<&'static str, String>,
+    lines: Vec<Given>,
     notes: Vec<Note>,
     problems: Vec<ConfigError>,
     /// Whether a setting is missing because of an error. Then the settings cannot be checked against each
@@ -251,7 +255,12 @@ impl Reader {
             expected.default_replication_factor = CLUSTER_REPLICAS;
         }
         self.notes.extend(expected.contradictions().into_iter().map(Note::warning));
-        let provenance = settings::Provenance { places: self.places, inert: self.inert, notes: self.notes };
+        let provenance = settings::Provenance {
+            places: self.places,
+            inert: self.inert,
+            lines: self.lines,
+            notes: self.notes,
+        };
         match self.raw.resolve(self.broker, provenance) {
             Ok(config) if self.problems.is_empty() => return Ok(config),
             Err(problem) if !self.lacks_settings => self.problems.push(problem),

@@ -7,6 +7,7 @@ use super::address::{HostPort, Peer, parse_node_id, parse_peers};
 use super::authorizer::{AuthorizerMode, PeerSecurity};
 use super::compaction::HeadSizes;
 use super::error::ConfigError;
+use super::given::Given;
 use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::log_filter;
 use super::note::Note;
@@ -127,6 +128,8 @@ pub struct Provenance {
     pub places: BTreeMap<&'static str, String>,
     /// Properties of Kafka's brokers that have no effect, with their values.
     pub inert: BTreeMap<&'static str, String>,
+    /// The lines whose absence could delete records or open the node, in ascending order of precedence.
+    pub lines: Vec<Given>,
     /// Notes for the operator.
     pub notes: Vec<Note>,
 }

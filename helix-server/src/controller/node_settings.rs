@@ -41,6 +41,17 @@ impl ClusterImage {
             && mode.is_some_and(|mode| mode.eq_ignore_ascii_case("report"))
     }
 
+    /// Whether a node has an authorizer that denies requests.
+    pub(crate) fn enforces_acls(&self, node: NodeId) -> bool {
+        self.settings_of(node).is_some_and(|it| it.declared.guards.contains("authorizer.class.name"))
+            && !self.only_reports(node)
+    }
+
+    /// Whether a value that was set through the API overrides the one with which a node starts.
+    pub(crate) fn is_altered(&self, node: NodeId, name: &str) -> bool {
+        [Some(node), None].into_iter().any(|of| self.broker_configs(of).contains_key(name))
+    }
+
     /// Whether both images have the same settings of nodes, and the same altered broker configurations.
     pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
         self.settings == other.settings && self.broker_configs == other.broker_configs

@@ -27,6 +27,7 @@ mod hand_over;
 mod health;
 mod introductions;
 mod joining;
+mod last_start;
 mod late_dir;
 mod leader_return;
 pub mod listeners;
@@ -100,6 +101,7 @@ use registration::Registration;
 use supervisor::NodeSupervisor;
 
 pub use crate::monitor::survey;
+pub use last_start::check_last_start;
 pub(crate) use own_directory::check_log_dirs;
 pub use own_directory::{DataElsewhere, check_directory};
 pub use parts::NodeError;
@@ -173,6 +175,7 @@ async fn run_node(
         );
         return Err(NodeError::Removed(parts.config.node_id));
     }
+    let storage = last_start::recall(&parts, storage).await?;
     let disk = DiskWatch::start(&parts, &storage.dirs);
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);

@@ -58,6 +58,9 @@ pub enum NodeError {
     /// The stored metadata can't be used.
     #[error("the cluster's metadata on this disk cannot be used: {0}")]
     Metadata(String),
+    /// The node would be more open than at its last start, because a line is missing.
+    #[error("{0}")]
+    WouldOpen(String),
     /// The cluster refused this node.
     #[error("the cluster refused this node: {0}")]
     Refused(crate::controller::commands::CommandError),

@@ -155,7 +155,7 @@ impl Registration {
             _ if level < Level::HEALING => {
                 Command::Earlier(MetadataCommand::RegisterNode(self.known.clone()))
             }
-            _ => Command::Register(self.known.clone(), Declared::of(self.config.started())),
+            _ => Command::Register(self.known.clone(), Declared::clone(&self.config.declared())),
         }
     }
 
@@ -166,8 +166,11 @@ impl Registration {
             return Some(Command::SkipGroups(self.last_stored));
         }
         let settings = image.settings_of(node);
+        if let Some(settings) = settings {
+            self.config.revise(settings, |name| image.is_altered(node, name));
+        }
         if (level >= Level::SECOND && image.details(node).is_none())
-            || (level >= Level::HEALING && settings.is_none())
+            || (level >= Level::HEALING && settings.is_none_or(|it| it.declared != *self.config.declared()))
         {
             return Some(self.command(level));
         }
@@ -189,7 +192,8 @@ impl Registration {
         }
     }
 
-    /// Registers again once the cluster has been raised to a level at which it stores more about its nodes.
+    /// Registers again once the cluster has been raised to a level at which it stores more about its nodes,
+    /// and once a value that the node has kept is altered.
     pub(super) async fn complete(
         self,
         image: Arc<arc_swap::ArcSwap<ClusterImage>>,

@@ -60,9 +60,7 @@ impl StoppedDir {
             Ok(loss) => loss.map(|loss| loss.to_string()),
             Err(error) => Some(format!("can't check whether segments are missing: {error}")),
         };
-        let options =
-            WalOptions { segment_bytes: SEGMENT_BYTES, trust_unsynced: true, ..WalOptions::default() };
-        let (wal, recovered) = Wal::open_stepped(log, options).map_err(|error| match error {
+        let (wal, recovered) = open_log(log).map_err(|error| match error {
             OpenError::Locked => {
                 io::Error::other("a node is using it: stop that node, or use `consume --json`")
             }
@@ -73,7 +71,7 @@ impl StoppedDir {
         let doubt = loss.or(lost_ends.map(str::to_owned));
         let mut dir = Self { wal, recovered, names: partition_names::load(&root)?, doubt };
         if !dir.knows_all_names() {
-            dir.add_names(&dir.metadata());
+            dir.add_names(&metadata(&dir.wal, dir.recovered.groups.get(&METADATA_GROUP.to_wal())));
         }
         Ok(dir)
     }
@@ -121,28 +119,12 @@ impl StoppedDir {
         let (applied, state) = checkpoint(found);
         let stored = state.and_then(|state| PartitionCheckpoint::decode_state(&state, 0).ok());
         let mut log_start = stored.map_or(0, |(checkpoint, _)| checkpoint.log_start);
-        self.for_each_command(group, applied, |_, command| {
+        for_each_command(&self.wal, group, applied, |_, command| {
             if command.tag == EntryTag::LogStart {
                 log_start = log_start.max(decode_log_start(&command.payload.to_bytes()).unwrap_or(0));
             }
         });
         log_start
-    }
-
-    /// What is readable of the metadata. Only a primary directory has any.
-    fn metadata(&self) -> ClusterImage {
-        let published = Arc::new(ArcSwap::from_pointee(ClusterImage::empty()));
-        let mut machine =
-            MetadataMachine::new(published, watch::Sender::new(Index::ZERO), SupportedLevels::default());
-        if let Some((applied, state)) = self.recovered.groups.get(&METADATA_GROUP.to_wal()).map(checkpoint) {
-            // A topic's groups follow from all earlier commands, so no name counts after one is missed.
-            let mut is_whole =
-                state.map_or(applied == Index::ZERO, |it| machine.restore(applied, &it).is_ok());
-            self.for_each_command(METADATA_GROUP, applied, |index, command| {
-                is_whole = is_whole && machine.apply(index, &command.payload.to_bytes()).is_ok();
-            });
-        }
-        machine.image().clone()
     }
 
     fn add_names(&mut self, image: &ClusterImage) {
@@ -154,28 +136,56 @@ impl StoppedDir {
             }
         }
     }
+}
 
-    /// Skips corrupt entries of a partition, and stops at one of the metadata.
-    fn for_each_command(&self, group: GroupId, after: Index, mut visit: impl FnMut(Index, &Command)) {
-        let (mut next, mut limit) = (after.next().to_wal(), PART);
-        loop {
-            let entries = match self.wal.scan(group.to_wal(), next, limit) {
-                Err(ReadError::Damaged { index, .. }) if index > next && limit.max_records > 1 => {
-                    limit.max_records = 1;
-                    continue;
-                }
-                Err(ReadError::Damaged { .. }) if group != METADATA_GROUP => {
-                    (next, limit) = (next.next(), PART);
-                    continue;
-                }
-                entries => entries.unwrap_or_default(),
-            };
-            let Some(last) = entries.last() else { return };
-            next = LogIndex(last.record.index.0 + 1);
-            for entry in entries.iter().filter_map(|it| entry::from_record(&it.record).ok()) {
-                if let Body::Data(command) = &entry.body {
-                    visit(entry.index, command);
-                }
+fn open_log(disk: Arc<dyn Disk>) -> Result<(Wal, Recovered), OpenError> {
+    let options = WalOptions { segment_bytes: SEGMENT_BYTES, trust_unsynced: true, ..WalOptions::default() };
+    Wal::open_stepped(disk, options)
+}
+
+/// What is readable of the metadata in a directory that a node may be using.
+pub(crate) fn metadata_beside_node(path: &Path) -> io::Result<ClusterImage> {
+    let disk = ReadOnlyDisk::new(path.join(WAL_DIRECTORY))?.without_lock();
+    let (wal, recovered) = open_log(Arc::new(disk)).map_err(io::Error::other)?;
+    Ok(metadata(&wal, recovered.groups.get(&METADATA_GROUP.to_wal())))
+}
+
+/// What is readable of the metadata, with the entries that may not be committed. Only a primary directory has
+/// its `log`.
+pub(crate) fn metadata(wal: &Wal, log: Option<&RecoveredGroup>) -> ClusterImage {
+    let published = Arc::new(ArcSwap::from_pointee(ClusterImage::empty()));
+    let mut machine =
+        MetadataMachine::new(published, watch::Sender::new(Index::ZERO), SupportedLevels::default());
+    if let Some((applied, state)) = log.map(checkpoint) {
+        // A topic's groups follow from all earlier commands, so no name counts after one is missed.
+        let mut is_whole = state.map_or(applied == Index::ZERO, |it| machine.restore(applied, &it).is_ok());
+        for_each_command(wal, METADATA_GROUP, applied, |index, command| {
+            is_whole = is_whole && machine.apply(index, &command.payload.to_bytes()).is_ok();
+        });
+    }
+    machine.image().clone()
+}
+
+/// Skips corrupt entries of a partition, and stops at one of the metadata.
+fn for_each_command(wal: &Wal, group: GroupId, after: Index, mut visit: impl FnMut(Index, &Command)) {
+    let (mut next, mut limit) = (after.next().to_wal(), PART);
+    loop {
+        let entries = match wal.scan(group.to_wal(), next, limit) {
+            Err(ReadError::Damaged { index, .. }) if index > next && limit.max_records > 1 => {
+                limit.max_records = 1;
+                continue;
+            }
+            Err(ReadError::Damaged { .. }) if group != METADATA_GROUP => {
+                (next, limit) = (next.next(), PART);
+                continue;
+            }
+            entries => entries.unwrap_or_default(),
+        };
+        let Some(last) = entries.last() else { return };
+        next = LogIndex(last.record.index.0 + 1);
+        for entry in entries.iter().filter_map(|it| entry::from_record(&it.record).ok()) {
+            if let Body::Data(command) = &entry.body {
+                visit(entry.index, command);
             }
         }
     }

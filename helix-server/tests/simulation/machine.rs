@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, ReplicaId};
 use helix_server::api::Services;
-use helix_server::config::{DiskReplacement, HostPort, Peer, ServerConfig};
+use helix_server::config::{DiskReplacement, Given, HostPort, Peer, ServerConfig};
 use helix_server::durable::file_system::FileSystem;
 use helix_server::durable::layout::{DataDir, OpenDataDirError, STATE_FILE};
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState};
@@ -538,6 +538,15 @@ impl Machine {
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) const fn delay_cleaner(&mut self) {
         self.config.broker.cleaner_backoff_ms = 300_000;
+    }
+
+    /// From its next start on, the node has this line for `log.retention.ms`, or none.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn set_retention_ms(&mut self, ms: Option<i64>) {
+        const NAME: &str = "log.retention.ms";
+        self.config.broker.log_retention_ms = ms;
+        self.config.provenance.lines.retain(|line| line.name != NAME);
+        self.config.provenance.lines.extend(ms.map(|ms| Given::by_set(NAME, &ms.to_string())));
     }
 
     /// Sets `--replace-disk` from its next start on.

@@ -13,6 +13,7 @@ mod lost_nodes;
 mod many_topics;
 mod metadata;
 mod missing_data;
+mod missing_lines;
 mod moves;
 mod pairs;
 mod quiet_nodes;

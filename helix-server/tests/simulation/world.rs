@@ -301,7 +301,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
             "--set",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         ]);
-        words.extend(["--set", "allow.everyone.if.no.acl.found=true"]);
+        words.extend(["--set", "allow.everyone.if.no.acl.found=true", "--set", "helix.peer.security=plain"]);
     }
     let (raise_after_ms, newest) = plan.releases.clone().unwrap_or_default();
     let raise_after = format!("helix.levels.raise.after.ms={raise_after_ms}");

@@ -20,6 +20,7 @@ const PAGE_BYTES: usize = 4096;
 #[non_exhaustive]
 pub struct ReadOnlyDisk {
     root: PathBuf,
+    takes_lock: bool,
     files: Mutex<BTreeMap<String, Arc<ShadowFile>>>,
 }
 
@@ -34,7 +35,13 @@ impl ReadOnlyDisk {
                 files.insert(name, ShadowFile::new(Some(entry.path()), about.len()));
             }
         }
-        Ok(Self { root: root.as_ref().to_owned(), files: Mutex::new(files) })
+        Ok(Self { root: root.as_ref().to_owned(), takes_lock: true, files: Mutex::new(files) })
+    }
+
+    /// Also reads a directory that a process is writing. Its latest changes may be missing, or look like damage.
+    #[must_use]
+    pub fn without_lock(self) -> Self {
+        Self { takes_lock: false, ..self }
     }
 }
 
@@ -82,6 +89,7 @@ impl Disk for ReadOnlyDisk {
     /// Readers share the lock, but not with a process that writes.
     fn lock(&self, name: &str) -> io::Result<DiskLock> {
         match File::open(self.root.join(name)) {
+            _ if !self.takes_lock => Ok(Box::new(())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Box::new(())),
             file => {
                 let file = file?;

@@ -46,6 +46,18 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
             "the node does not start with this file",
         ));
     }
+    match node::check_last_start(config) {
+        Ok(warnings) => {
+            findings.extend(
+                warnings.into_iter().map(|it| Finding::warning("last start", it, "check the configuration")),
+            );
+        }
+        Err(error) => findings.push(Finding::problem(
+            "last start",
+            error.to_string(),
+            "the node does not start like this",
+        )),
+    }
     if let Err(error) = node::check_directory(config) {
         findings.push(Finding::problem(
             "data",

@@ -82,7 +82,10 @@ async fn a_session_ends_with_its_password() {
 #[tokio::test]
 async fn a_node_that_has_not_caught_up_shows_users_no_data() {
     let (mut one, mut other) = (Server::new(), Server::new());
-    let peers = format!("peers=1@127.0.0.1:{},2@127.0.0.1:{}", one.ports[1], other.ports[1]);
+    let peers = format!(
+        "helix.peer.security=plain\npeers=1@127.0.0.1:{},2@127.0.0.1:{}",
+        one.ports[1], other.ports[1]
+    );
     let properties =
         |node| format!("{LOGINS}{RIGHTS}allow.everyone.if.no.acl.found=true\n{peers}\nnode.id={node}");
     other.launch(&properties(2));

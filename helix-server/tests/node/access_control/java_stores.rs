@@ -120,7 +120,8 @@ async fn jaas_users_count_on_the_founders_of_a_cluster_but_not_on_a_disk_that_jo
     let peers = Vec::from_iter(peers).join(",");
     let node = |id: usize| {
         format!(
-            "node.id={id}\npeers={peers}\nreplace-disk=now\nlisteners=SASL_SSL://127.0.0.1:{{0}}\n\
+            "node.id={id}\npeers={peers}\nhelix.peer.security=plain\nreplace-disk=now\n\
+             listeners=SASL_SSL://127.0.0.1:{{0}}\n\
              ssl.keystore.location=node-no-password.p12\nsasl.enabled.mechanisms=PLAIN\n\
              listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required user_admin=\"admin-secret\";"
         )

@@ -7,6 +7,7 @@ mod console;
 mod java_stores;
 mod large_requests;
 mod logins;
+mod missing_lines;
 mod patterns;
 mod properties;
 mod restrictions;

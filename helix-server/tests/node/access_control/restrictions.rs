@@ -139,7 +139,8 @@ async fn a_failed_login_waits_while_others_go_on() {
 async fn health_names_an_open_peer_port_and_nodes_with_other_users() {
     let (one, other) = (Server::new(), Server::new());
     let peers = format!("1@{},2@{}", free_address(), free_address());
-    let flags = ["1", "2"].map(|id| ["--node-id", id, "--peers", &peers]);
+    let flags =
+        ["1", "2"].map(|id| ["--node-id", id, "--peers", &peers, "--set", "helix.peer.security=plain"]);
     let _nodes = tokio::join!(
         start(&one, Level::NEWEST, "", &flags[0]),
         start(&other, Level::NEWEST, "super.users=User:root\nhelix.authorizer.mode=report", &flags[1])

@@ -329,7 +329,9 @@ async fn every_node_of_a_secured_cluster_shows_what_its_users_may_see() {
     let files = tempfile::tempdir().unwrap();
     let users = format!("helix.users.file={}", write_users(files.path(), &["admin", "alice"]).display());
     let rights = ["authorizer.class.name=StandardAuthorizer", "super.users=User:admin"];
-    let settings = [&[CHANGES, "offsets.topic.num.partitions=3", &*users][..], &rights].concat();
+    let settings =
+        [&[CHANGES, "offsets.topic.num.partitions=3", "helix.peer.security=plain", &*users][..], &rights]
+            .concat();
     let nodes = Node::cluster(&["a", "b", "c"], &settings);
     every_node_shows_everything(&nodes, &[&basic("admin", PASSWORD)]).await;
 

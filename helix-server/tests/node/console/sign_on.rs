@@ -129,8 +129,13 @@ async fn a_session_and_its_groups_count_on_every_node_until_its_logout() {
     let issuer = Issuer::start().await;
     let files = tempfile::tempdir().unwrap();
     let users = format!("helix.users.file={}", write_users(files.path(), &["admin"]).display());
-    let settings =
-        issuer.settings(&[ACLS, "super.users=User:sso:root;User:admin", &users, "~group.acls=true"]);
+    let settings = issuer.settings(&[
+        ACLS,
+        "super.users=User:sso:root;User:admin",
+        &users,
+        "~group.acls=true",
+        "helix.peer.security=plain",
+    ]);
     let mut nodes = Node::cluster(&["a", "b", "c"], &texts(&settings));
     for node in &nodes {
         ready(node).await;

@@ -67,7 +67,10 @@ fn doctor_warns_of_what_works_but_is_not_safe() {
     let warnings = ["tmpfs", "survive no more failures", "can act as a node"];
     let found = |flags: &str, parent: &str| {
         let data = tempfile::tempdir_in(parent).unwrap();
-        let line = format!("doctor {flags} --data-dir {}/helix", data.path().display());
+        let line = format!(
+            "doctor {flags} --set helix.peer.security=plain --data-dir {}/helix",
+            data.path().display()
+        );
         let secured = "listeners=SASL_PLAINTEXT://127.0.0.1:7\nsasl.enabled.mechanisms=SCRAM-SHA-512";
         let said = in_image(folder.path(), &line, secured).out;
         warnings.map(|warning| said.contains(warning))

@@ -64,9 +64,12 @@ async fn a_client_is_sent_to_a_fit_replica_in_its_rack() {
 
 #[tokio::test]
 async fn a_follower_takes_every_kind_of_write_and_checks_the_rights() {
-    let racks =
-        Racks::start(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"])
-            .await;
+    let racks = Racks::start(&[
+        "authorizer.class.name=StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "helix.peer.security=plain",
+    ])
+    .await;
     racks.until_shared().await;
     racks.create("orders", 1, &format!("-p 1 -r 3 {VIA_STORE}")).await;
     let mut near = racks.steered(2).await;

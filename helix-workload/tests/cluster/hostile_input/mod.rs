@@ -57,6 +57,7 @@ fn start(name: &str) -> (Cluster, Addresses) {
             ("listeners", format!("PLAINTEXT://{open},SASL_PLAINTEXT://{login},SSL://{tls}")),
             ("ssl.keystore.location", folder.display().to_string()),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512".to_owned()),
+            ("helix.peer.security", "plain".to_owned()),
         ];
         cluster.set_settings(id, settings.map(|(name, value)| (name.to_owned(), value)).into());
         addresses.push([open, login, tls, cluster.peer_address(id), cluster.http_address(id)].map(parse));

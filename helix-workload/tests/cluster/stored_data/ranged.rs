@@ -21,7 +21,7 @@ fn with_authorizer(cluster: &mut Cluster, work: impl FnOnce(&Cluster)) {
         [("authorizer.class.name", "StandardAuthorizer"), ("allow.everyone.if.no.acl.found", "true")];
     restart(cluster, settings.map(|(name, value)| (name.into(), value.into())).into());
     work(cluster);
-    restart(cluster, Vec::new());
+    restart(cluster, vec![("authorizer.class.name".into(), String::new())]);
 }
 
 pub(crate) fn write(cluster: &mut Cluster) {
