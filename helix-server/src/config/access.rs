@@ -1,5 +1,6 @@
 //! Kafka's settings that restrict access and have no effect: those that Helix lacks, and those that no listener
 //! uses. An operator who sets one must not get a node that is open to everyone, so the node refuses to start.
+//! The same holds for those that would protect records.
 
 /// The values with which a setting restricts nothing.
 #[derive(Clone, Copy)]
@@ -8,7 +9,7 @@ enum Harmless {
     Empty,
     /// An empty value, or one of these words.
     Words(&'static [&'static str]),
-    /// Any value without a limit of zero connections.
+    /// Any value without a limit of zero.
     NoZero,
 }
 
@@ -29,6 +30,17 @@ const RULES: &[(&str, Harmless, &str)] = &[
         UNUSED,
     ),
     ("security.inter.broker.protocol", Words(&["PLAINTEXT"]), UNUSED),
+    ("security.providers", Empty, "Helix loads no providers of Java, and always uses its own cryptography"),
+    (
+        "rsm.config.encryption.enabled",
+        Words(&["false"]),
+        "Helix doesn't encrypt the records that it uploads: let the bucket encrypt them",
+    ),
+    (
+        "log.cleaner.threads",
+        NoZero,
+        "Helix would still compact records: set log.cleaner.enable=false to keep them",
+    ),
     // Kafka's defaults, which generated files contain.
     ("sasl.enabled.mechanisms", Words(&["GSSAPI"]), UNUSED),
     ("sasl.mechanism.controller.protocol", Words(&["GSSAPI"]), UNUSED),
@@ -209,6 +221,9 @@ mod tests {
     fn settings_that_restrict_access_are_never_ignored() {
         for (name, value) in [
             ("security.inter.broker.protocol", "SASL_SSL"),
+            ("security.providers", "com.example.FipsProviderCreator"),
+            ("rsm.config.encryption.enabled", "true"),
+            ("log.cleaner.threads", "0"),
             ("ssl.client.auth", "required"),
             ("ssl.keystore.location", "/etc/kafka/keystore.jks"),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
