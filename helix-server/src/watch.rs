@@ -151,6 +151,11 @@ impl<T: Clone> Receiver<T> {
 }
 
 impl<T> Receiver<T> {
+    /// Whether all senders are gone.
+    pub fn is_closed(&self) -> bool {
+        self.shared.state.lock().senders == 0
+    }
+
     /// Marks the current value as seen.
     pub fn mark_unchanged(&mut self) {
         self.seen = self.shared.state.lock().version;

@@ -23,7 +23,7 @@ use super::leader_endpoints::leader_endpoints;
 use super::produce_check::Admission;
 use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
-use super::produce_replica::{Source, Taker};
+use super::produce_replica::{Source, Taker, steered};
 use super::produce_time;
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
@@ -41,7 +41,7 @@ use crate::env::relay::Gathering;
 use crate::ops::metrics::RequestKind;
 use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
-    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Role, append_replies_to,
+    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Role, Steered, append_replies_to,
 };
 use crate::partition::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
 use crate::partition::producers::{Origin, SentBatch};
@@ -101,7 +101,9 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
             }));
         }
         let admission = Admission::new(request.permits, request.hold_until);
-        let answer = append(services, request.session, decoded, version, admission, backlog).await;
+        let steered =
+            steered(&services.broker, &request.session, timeout(&services.broker, &decoded), request.reading);
+        let answer = append(services, request.session, decoded, version, admission, backlog, steered).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {
                 Answer::Response(response) => reply.whole(&response.with_throttle_time_ms(throttled_ms)),
@@ -146,6 +148,10 @@ fn grow(backlog: &mut Option<Permit>, bytes: usize) {
     }
 }
 
+fn timeout(broker: &Broker, request: &ProduceRequest) -> Duration {
+    Duration::from_millis(request.timeout_ms.max(0) as u64).min(broker.config().commit_timeout())
+}
+
 /// Starts the appends, in order, before it returns; the future that it returns only waits for them.
 async fn append(
     services: Arc<Services>,
@@ -154,10 +160,10 @@ async fn append(
     version: i16,
     admission: Admission,
     mut backlog: Option<Permit>,
+    steered: Option<Steered>,
 ) -> impl Future<Output = Answer> + Send + 'static {
     let broker = Arc::clone(&services.broker);
-    let timeout =
-        Duration::from_millis(request.timeout_ms.max(0) as u64).min(broker.config().commit_timeout());
+    let timeout = timeout(&broker, &request);
     let acks = match request.acks {
         0 => Ok(Acks::None),
         1 => Ok(Acks::Leader),
@@ -180,8 +186,8 @@ async fn append(
         }
         false => Err(AppendError::Overloaded),
     };
-    let (replies, outcome) =
-        append_replies_to(source.arrival, if role.is_ok() { ready.len() } else { 0 }, admission.permits);
+    let count = if role.is_ok() { ready.len() } else { 0 };
+    let (replies, outcome) = append_replies_to(source.arrival, steered, count, admission.permits);
     match role {
         Ok(role) => pass_on(&services, ready, replies, role, acks),
         Err(error) => {

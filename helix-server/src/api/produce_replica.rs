@@ -1,17 +1,22 @@
 //! Finds the replica on this node that takes a batch, and notes the batch for the order of its producer.
 
+use std::hash::Hasher;
 use std::sync::Arc;
+use std::time::Duration;
 
 use helix_raft::planted;
 use kafka_protocol::ResponseError;
+use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
 
 use super::context::Session;
+use crate::broker::via_store::UNREAD_TIME;
 use crate::broker::{Broker, steering};
 use crate::controller::image::TopicImage;
-use crate::partition::append_request::AppendError;
-use crate::partition::producers::{Arrival, Origin, SentBatch};
+use crate::partition::append_request::{AppendError, Steered, WaitingClient};
+use crate::partition::producers::{Arrival, Origin, Route, SentBatch, Transit};
 use crate::partition::view::PartitionView;
+use crate::watch;
 
 /// Where a request comes from.
 #[derive(Clone, Copy)]
@@ -29,6 +34,25 @@ pub(super) struct Taker {
     pub(super) origin: Origin,
     /// The leader epoch in which it has taken the batch.
     pub(super) epoch: i32,
+}
+
+/// Begins the way of a request that has just been read, if its client names a rack.
+pub(super) fn steered(
+    broker: &Broker,
+    session: &Session,
+    timeout: Duration,
+    reading: watch::Receiver<()>,
+) -> Option<Steered> {
+    steering::names_rack(&session.client_id).then(|| {
+        // All nodes and releases must get the same hash.
+        let mut client = SipHasher13::new();
+        client.write(session.client_id.as_bytes());
+        client.write(session.host.as_bytes());
+        let route = Route { client: client.finish(), node: broker.node(), connection: session.connection };
+        let now = Instant::now();
+        let transit = Transit { route, since: now.checked_sub(UNREAD_TIME).unwrap_or(now), expires: None };
+        Steered { transit, client: Some(WaitingClient { timeout, reading }) }
+    })
 }
 
 impl<'a> Source<'a> {

@@ -15,6 +15,7 @@ use crate::cluster::call::Calls;
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::peers::NotSent;
+use crate::peers::clocks::Moment;
 use crate::peers::codec::user_call::{UserCallMessage, UserCallPart, UserRequest};
 use crate::peers::hello::Protocol;
 
@@ -36,6 +37,10 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    pub(crate) const fn node(&self) -> NodeId {
+        self.node
+    }
+
     /// Works on the response; `None` if the caller goes away before it is ready.
     pub(crate) async fn while_waiting<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
@@ -85,15 +90,24 @@ impl UserCalls {
         self.cluster.is_older(node, Protocol::QUERIES)
     }
 
-    /// Sends a request to another node. Returns the encoded response with its header.
+    /// Sends a request to another node. Returns the encoded response with its header. A request that is held up
+    /// on its way doesn't begin after this has reported a timeout.
     pub(crate) async fn call(
         &self,
         node: NodeId,
         request: UserRequest,
         body: Bytes,
     ) -> Result<Bytes, UserCallError> {
-        let until = Instant::now() + Duration::from_millis(request.limit_ms.into());
-        self.send(node, UserCallPart::Request(request), body, until).await
+        let (now, limit) = (Instant::now(), Duration::from_millis(request.limit_ms.into()));
+        let knows_expiry = self.cluster.protocol_with(node) >= Protocol::SAFE_DEFAULTS;
+        let part = match self.cluster.heard_by(node, now).filter(|_| knows_expiry) {
+            // A quarter of the time is left for the request to take effect.
+            Some(heard) => {
+                UserCallPart::ExpiringRequest(request, heard.moment.after(now - heard.at + limit * 3 / 4))
+            }
+            None => UserCallPart::Request(request),
+        };
+        self.send(node, part, body, now + limit).await
     }
 
     /// Sends a request of any kind to another node, and returns the response.
@@ -123,6 +137,11 @@ impl UserCalls {
         let (sender, gone) = oneshot::channel();
         self.callers.lock().insert((node, id), sender);
         Caller { node, id, gone }
+    }
+
+    /// Whether this node's clock has passed the moment at which a request of another node expires.
+    pub(crate) fn has_passed(&self, expiry: Moment) -> bool {
+        self.cluster.instant_of(expiry).is_none_or(|it| it <= Instant::now())
     }
 
     /// Ends a request of another node, because its caller is gone.

@@ -1,14 +1,18 @@
 //! Calls to other nodes: a request goes out with a number, and its response comes back with the same one.
+//! A request may name a moment of its receiver's clock, which tells the receiver its age.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::ClusterLink;
 use crate::env::Env;
 use crate::ids::NodeId;
+use crate::peers::clocks::{Heard, Moment};
 
 /// Pending calls of one kind.
 #[derive(Debug)]
@@ -65,10 +69,29 @@ impl<T> Calls<T> {
     }
 }
 
+impl ClusterLink {
+    /// The last reading of a node's monotonic clock that had arrived by this time.
+    pub(crate) fn heard_by(&self, node: NodeId, time: Instant) -> Option<Heard> {
+        let disk = self.replica_on(node)?;
+        self.peers.as_ref()?.clocks().heard_by(disk, time)
+    }
+
+    /// The longest time without a heartbeat of a node that has ended within this time, or still lasts.
+    pub(crate) fn longest_silence(&self, node: NodeId, within: Duration) -> Duration {
+        let known = self.peers.as_ref().zip(self.replica_on(node));
+        known.map_or(Duration::MAX, |(peers, disk)| {
+            peers.clocks().longest_silence(disk, within, Instant::now())
+        })
+    }
+
+    /// The time that another node has named by the clock of this one; `None` if it meant an earlier process.
+    pub(crate) fn instant_of(&self, moment: Moment) -> Option<Instant> {
+        self.peers.as_ref()?.instant_of(moment)
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const CALLED: NodeId = NodeId(2);

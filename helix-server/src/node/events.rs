@@ -146,7 +146,10 @@ impl PeerEvents for NodeEvents {
         let UserCallMessage { id, part, body } = message;
         let calls = &services.broker.parts.user_calls;
         match part {
-            UserCallPart::Request(request) => {
+            UserCallPart::ExpiringRequest(_, expiry) if calls.has_passed(expiry) => {
+                calls.respond(&calls.begin(from, id), Err("the request arrived too late".to_owned()));
+            }
+            UserCallPart::Request(request) | UserCallPart::ExpiringRequest(request, _) => {
                 let (env, caller) = (services.broker.env().clone(), calls.begin(from, id));
                 env.spawn(user_request::answer(services, caller, request, body, permit));
             }

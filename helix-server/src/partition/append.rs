@@ -88,6 +88,7 @@ impl Partition {
         for request in requests {
             match self.refusal(&request) {
                 Some(error) => self.refuse(request, error, now),
+                None if self.is_late(&request, now) => self.refuse(request, AppendError::NotLeader, now),
                 None => self.decide(request, &mut entry, now),
             }
         }
@@ -133,6 +134,16 @@ impl Partition {
         }
         let (in_sync, required) = (self.view.in_sync(), self.view.min_in_sync());
         (in_sync < required).then_some(AppendError::NotEnoughReplicas { in_sync, required })
+    }
+
+    /// Whether a steered producer may have given a batch up, and written later ones.
+    fn is_late(&mut self, request: &AppendRequest, now: Instant) -> bool {
+        let transit = request.reply.transit().filter(|_| !planted("forwarded-at-any-age"));
+        let Some(transit) = transit else { return false };
+        // Sequences keep the order of other batches. With `acks=0`, a refusal would lose the batch.
+        let may_overtake = !request.batch.header().has_producer_id() && request.acks != Acks::None;
+        transit.expires.is_some_and(|it| it <= now)
+            || (may_overtake && self.producers.routes.is_overtaken(transit, now))
     }
 
     fn decide(&mut self, request: AppendRequest, entry: &mut EntryBuilder, now: Instant) {

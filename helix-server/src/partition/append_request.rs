@@ -2,18 +2,21 @@
 //! partition, and gets its response when the outcome of the last one is known.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use helix_raft::GroupId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::budget::{Budget, Permit};
 use crate::partition::batch::{BatchError, Marker, ValidBatch};
-use crate::partition::producers::{Arrival, Origin, SequenceError};
+use crate::partition::producers::{Arrival, Origin, SequenceError, Transit};
 use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::partition::view::PendingBytes;
+use crate::watch;
 
 /// When an append gets its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,10 +141,27 @@ pub enum AppendError {
     NotAuthorized,
 }
 
+/// The request of a producer that names its rack, and so may turn to another node.
+#[derive(Debug)]
+pub(crate) struct Steered {
+    pub(crate) transit: Transit,
+    /// `None` at a leader to which the request was forwarded.
+    pub(crate) client: Option<WaitingClient>,
+}
+
+/// What the node at a producer's connection knows of its patience.
+#[derive(Debug)]
+pub(crate) struct WaitingClient {
+    pub(crate) timeout: Duration,
+    /// Closed once the connection reads no more requests.
+    pub(crate) reading: watch::Receiver<()>,
+}
+
 /// Collects the results of one request.
 #[derive(Debug)]
 struct Collector {
     arrival: Arrival,
+    steered: Option<Box<Steered>>,
     state: Mutex<Collected>,
 }
 
@@ -152,6 +172,8 @@ struct Collected {
     done: Option<oneshot::Sender<Vec<AppendResult>>>,
     /// Held until every partition has responded: appended batches whose outcome is open still occupy memory.
     permits: Vec<Permit>,
+    /// No timeout is reported before this time.
+    open_until: Option<Instant>,
 }
 
 /// Sends the result of one partition. Dropping it without one reports [`AppendError::NotLeader`].
@@ -177,12 +199,13 @@ pub struct AppendOutcome {
 /// Creates `count` replies, and the receiver of their results. `permits` are held until the last result is
 /// in.
 pub fn append_replies(count: usize, permits: Vec<Permit>) -> (Vec<AppendReply>, AppendOutcome) {
-    append_replies_to(Arrival::default(), count, permits)
+    append_replies_to(Arrival::default(), None, count, permits)
 }
 
 /// Like [`append_replies`], for the request of a client.
 pub(crate) fn append_replies_to(
     arrival: Arrival,
+    steered: Option<Steered>,
     count: usize,
     permits: Vec<Permit>,
 ) -> (Vec<AppendReply>, AppendOutcome) {
@@ -192,8 +215,9 @@ pub(crate) fn append_replies_to(
         missing: count,
         done: Some(sender),
         permits,
+        open_until: None,
     };
-    let collector = Arc::new(Collector { arrival, state: Mutex::new(state) });
+    let collector = Arc::new(Collector { arrival, steered: steered.map(Box::new), state: Mutex::new(state) });
     if count == 0 {
         collector.state.lock().finish();
     }
@@ -204,6 +228,15 @@ pub(crate) fn append_replies_to(
 }
 
 impl Collected {
+    /// Reports the missing results as timeouts, unless they must stay open beyond `now`. Returns until when.
+    fn time_out(&mut self, now: Instant) -> Option<Instant> {
+        let open_until = self.open_until.filter(|it| *it > now);
+        if open_until.is_none() {
+            self.finish();
+        }
+        open_until
+    }
+
     fn finish(&mut self) {
         if let Some(done) = self.done.take() {
             let results =
@@ -218,6 +251,23 @@ impl AppendReply {
     /// How the request has reached the node.
     pub(crate) fn arrival(&self) -> Arrival {
         self.collector.arrival
+    }
+
+    /// The way of a steered producer's request.
+    pub(crate) fn transit(&self) -> Option<Transit> {
+        Some(self.collector.steered.as_ref()?.transit)
+    }
+
+    /// The steered producer at this node's end of the connection.
+    pub(crate) fn client(&self) -> Option<&WaitingClient> {
+        self.collector.steered.as_ref()?.client.as_ref()
+    }
+
+    /// Puts a timeout off until this time. Returns false if the request has its response already.
+    pub(crate) fn keep_open(&self, until: Instant) -> bool {
+        let mut state = self.collector.state.lock();
+        state.open_until = state.open_until.max(Some(until));
+        state.done.is_some()
     }
 
     pub(crate) const fn origin(&self) -> Origin {
@@ -276,12 +326,18 @@ impl Drop for AppendReply {
 impl AppendOutcome {
     /// Returns the results in the order of the replies. Those still open after `timeout` are
     /// [`AppendError::Timeout`].
-    pub async fn wait(mut self, timeout: std::time::Duration) -> Vec<AppendResult> {
-        if let Ok(results) = tokio::time::timeout(timeout, &mut self.done).await {
-            return received(results.ok());
+    pub async fn wait(mut self, mut timeout: Duration) -> Vec<AppendResult> {
+        loop {
+            if let Ok(results) = tokio::time::timeout(timeout, &mut self.done).await {
+                return received(results.ok());
+            }
+            let now = Instant::now();
+            let open_until = self.collector.state.lock().time_out(now);
+            match open_until {
+                Some(until) => timeout = until - now,
+                None => return received(self.done.await.ok()),
+            }
         }
-        self.collector.state.lock().finish();
-        received(self.done.await.ok())
     }
 }
 
@@ -294,8 +350,6 @@ fn received(results: Option<Vec<AppendResult>>) -> Vec<AppendResult> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const OK: Appended = Appended { base_offset: 5, log_append_time_ms: -1, log_start_offset: 0 };
@@ -317,5 +371,15 @@ mod tests {
         let results = outcome.wait(Duration::from_secs(1)).await;
         assert_eq!(results, vec![Ok(OK), Err(AppendError::Timeout)]);
         replies.remove(0).send(Ok(OK));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_append_that_is_kept_open_times_out_later() {
+        let ((replies, outcome), until) =
+            (append_replies(1, vec![]), Instant::now() + Duration::from_secs(5));
+        assert!(replies[0].keep_open(until));
+        let results = outcome.wait(Duration::from_secs(1)).await;
+        assert_eq!((results, Instant::now()), (vec![Err(AppendError::Timeout)], until));
+        assert!(!replies[0].keep_open(until));
     }
 }

@@ -8,6 +8,7 @@
 mod codec;
 mod refusals;
 mod repeats;
+mod routes;
 mod table;
 
 use std::collections::{HashMap, VecDeque};
@@ -19,6 +20,7 @@ pub use self::codec::ProducerCodecError;
 pub(crate) use self::refusals::Arrival;
 pub use self::refusals::{Refusals, SentBatch};
 pub(crate) use self::repeats::{Origin, Repeats};
+pub(crate) use self::routes::{Route, Routes, Transit};
 pub use self::table::{KEPT_BATCHES, ProducerState, ProducerTable};
 use crate::partition::batch::{BatchHeader, add_sequence};
 
@@ -140,6 +142,7 @@ pub struct Producers {
     restored_ms: i64,
     /// The offset of the last corrupt records that were given up since then.
     lost_at: Option<i64>,
+    pub(super) routes: Routes,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -152,7 +155,7 @@ impl Producers {
     /// The state after a restart from a checkpoint.
     pub fn new(table: ProducerTable) -> Self {
         let restored_ms = table.producers.values().map(|it| it.last_active_ms).min().unwrap_or(0);
-        Self { table, overlay: HashMap::new(), restored_ms, lost_at: None }
+        Self { table, overlay: HashMap::new(), restored_ms, lost_at: None, routes: Routes::default() }
     }
 
     /// The committed state.

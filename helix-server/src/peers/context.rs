@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::acquaintances::Acquaintances;
 use super::addresses::Source;
+use super::clocks::Moment;
 use super::control::{self, ControlMessage};
 use super::downloads::Downloads;
 use super::events::PeerEvents;
@@ -125,6 +126,12 @@ impl PeerContext {
 
     pub(super) fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// `None` for a moment of another process.
+    pub(super) fn instant_of(&self, moment: Moment) -> Option<Instant> {
+        let is_own = moment.process == self.me().incarnation;
+        self.started.checked_add(Duration::from_millis(moment.ms)).filter(|_| is_own)
     }
 
     /// Sets the cluster of this node and the disks of its members. If this node belonged to no cluster

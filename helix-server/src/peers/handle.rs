@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use helix_raft::Message;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
+use super::clocks::{Clocks, Moment};
 use super::codec::references::Gap;
 use super::codec::repair::RepairMessage;
 use super::codec::user_call::UserCallMessage;
@@ -239,6 +241,14 @@ impl PeersHandle {
     /// Waits until the process with this disk has proved that it is running now. Never returns if it is gone.
     pub async fn wait_for_contact(&self, replica: ReplicaId) {
         self.context.heartbeats.wait_for_contact(&self.context, replica).await;
+    }
+
+    pub(crate) fn clocks(&self) -> MutexGuard<'_, Clocks> {
+        self.context.heartbeats.clocks.lock()
+    }
+
+    pub(crate) fn instant_of(&self, moment: Moment) -> Option<Instant> {
+        self.context.instant_of(moment)
     }
 
     /// The identity of this node.

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use helix_raft::{Heartbeat, HeartbeatOptions, HeartbeatResponse, Heartbeats, Wake};
 use parking_lot::Mutex;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::board::DigestBoard;
+use super::clocks::{Clocks, Heard, Moment};
 use super::context::PeerContext;
 use super::control::{self, ControlMessage};
 use super::hello::{Identity, Lane};
@@ -20,6 +21,7 @@ use crate::watch;
 /// or a cluster is founded.
 pub(super) struct HeartbeatService {
     core: Mutex<Heartbeats>,
+    pub(super) clocks: Mutex<Clocks>,
     /// Counts the responses.
     responses: watch::Sender<u64>,
     board: Arc<DigestBoard>,
@@ -39,7 +41,7 @@ impl HeartbeatService {
             timeout_ms: ms(timing.timeout).max(1),
         };
         let core = Mutex::new(Heartbeats::new(options));
-        Self { core, responses: watch::Sender::new(0), board, timing }
+        Self { core, clocks: Mutex::default(), responses: watch::Sender::new(0), board, timing }
     }
 
     /// Timeout for opening a connection, and again for the response to the hello. Distant nodes have a longer
@@ -87,7 +89,9 @@ impl HeartbeatService {
     }
 
     pub(super) fn on_heartbeat(&self, context: &PeerContext, from: &Identity, heartbeat: &Heartbeat) {
-        let now_ms = context.now_ms();
+        let (now_ms, moment) =
+            (context.now_ms(), Moment { process: heartbeat.incarnation, ms: heartbeat.sent_ms });
+        self.clocks.lock().note(from.replica, Heard { moment, at: Instant::now() });
         let (response, wakes) = self.core.lock().on_heartbeat(now_ms, from.replica, heartbeat, &*self.board);
         if let Some(response) = response {
             send(context, from.replica, &ControlMessage::HeartbeatResponse(response));

@@ -19,6 +19,7 @@ mod addresses;
 mod batch;
 pub mod board;
 mod bulk;
+pub mod clocks;
 pub mod codec;
 mod context;
 pub mod control;

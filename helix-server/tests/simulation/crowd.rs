@@ -153,6 +153,10 @@ impl Clients {
         }
         if plan.extras.via_store.is_some() {
             tasks.spawn(via_store::switch(nodes(), stop()));
+            // A quota holds a request back even after its connection has ended, in any topic.
+            if !plan.extras.quotas {
+                tasks.spawn(via_store::produce_orderly(nodes(), plan.client_racks(), ledger(), stop()));
+            }
         }
         let first_lane = NEW_LANES + partitions.len() as u32;
         let newcomers = maybe_steered(&nodes(), plan.client_racks());

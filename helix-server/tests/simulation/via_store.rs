@@ -1,5 +1,7 @@
 //! The schedules with topics that replicate through the store, and the operator who switches that on and off.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use helix_server::watch;
@@ -8,14 +10,18 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};
 
-use crate::clients::admin;
 use crate::clients::call::Nodes;
+use crate::clients::ledger::{Ledger, Partition};
+use crate::clients::{admin, orderly};
 use crate::fleet::NO_RACK;
+use crate::plan::TOPIC;
 use crate::world::World;
 
 pub(crate) const VIA_STORE: &str = "helix.replicate.via.store";
 /// The feature level may be too low for the setting, or the topic may be deleted or closed.
 const PATIENCE: Duration = Duration::from_millis(500);
+/// The first lane number of the producers with one message in flight.
+const ORDERLY_LANES: u32 = 500_000;
 
 /// The settings of the nodes.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +70,21 @@ pub(crate) fn maybe_steered(nodes: &Nodes, racks: &str) -> Nodes {
         Some(rack) => nodes.in_rack(rack),
         None => nodes.clone(),
     }
+}
+
+/// Runs a producer with one message in flight in each of these racks, until `stop` is true.
+pub(crate) async fn produce_orderly(
+    nodes: Nodes,
+    racks: &str,
+    ledger: Arc<Ledger>,
+    stop: watch::Receiver<bool>,
+) {
+    let racks = BTreeSet::from_iter(racks.chars().filter(|rack| *rack != NO_RACK));
+    let producers = (ORDERLY_LANES..).zip(racks).map(|(lane, rack)| {
+        let partition = Partition { topic: TOPIC.to_owned(), number: 0 };
+        orderly::run(nodes.in_rack(rack), Arc::clone(&ledger), partition, lane, stop.clone())
+    });
+    futures_util::future::join_all(producers).await;
 }
 
 fn topics(nodes: &Nodes) -> Vec<String> {

@@ -1,36 +1,49 @@
 //! Appends the batches that a follower has forwarded. The follower has checked rights, quotas and records, and
-//! the shard checks sequences and transactions.
+//! the shard checks sequences, transactions and the call's age.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use helix_raft::planted;
 use tokio::time::Instant;
 
-use super::call::{self, Batches, Forwarded};
+use super::call::{self, Batches, Forwarded, Validity};
 use super::share::REFERENCE_LIFETIME;
 use crate::broker::Broker;
 use crate::broker::user_calls::Caller;
-use crate::partition::append_request::{AppendError, AppendRequest, Role, append_replies};
+use crate::ids::NodeId;
+use crate::partition::append_request::{AppendError, AppendRequest, Role, Steered, append_replies_to};
 use crate::partition::batch::ValidBatch;
-use crate::partition::producers::Origin;
+use crate::partition::producers::{Arrival, Origin, Route, Transit};
 use crate::partition::reference::Downloaded;
 use crate::partition::view::PartitionView;
 
 /// The memory of a batch besides its records, which bounds the number of small ones.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
+/// After a silence of a follower whose calls don't tell their age, they are refused for this many election timeouts.
+const DISTRUST_ELECTION_TIMEOUTS: u32 = 3;
 
 impl Broker {
     /// Starts the appends before it returns, so that they keep the order of their calls.
     pub(crate) fn accept_forwarded(self: &Arc<Self>, mut caller: Caller, call: &[u8]) {
-        let Some((batches, tails)) = call::decode(call) else {
+        let Some((validity, batches, tails)) = call::decode(call) else {
             return self.parts.user_calls.respond(&caller, Err("it can't decode the batches".to_owned()));
         };
+        let transit = validity.as_ref().map(|it| self.transit(caller.node(), it));
+        if transit.map_or_else(|| self.was_silent(caller.node()), |it| it.is_none()) {
+            let refusals = vec![Err(AppendError::NotLeader); tails.len()];
+            return self.parts.user_calls.respond(&caller, Ok(call::encode_results(refusals)));
+        }
+        let steered = transit.flatten().map(|transit| Steered { transit, client: None });
+        let (image, mut terms) = (self.image(), validity.into_iter().flat_map(|it| it.terms));
         // A call can't wait for memory, because it would hold up the other messages of its node.
         let bytes = batches.list.iter().map(|it| it.tail_bytes as usize + BATCH_OVERHEAD_BYTES).sum();
         let permit = self.budgets().forwarded_bytes.try_acquire(bytes);
         let has_memory = permit.is_some();
-        let (replies, outcome) = append_replies(tails.len(), Vec::from_iter(permit));
+        let (replies, outcome) =
+            append_replies_to(Arrival::default(), steered, tails.len(), Vec::from_iter(permit));
         for ((forwarded, tail), reply) in batches.list.iter().zip(tails).zip(replies) {
+            let leader_epoch = terms.next().map(|term| image.epoch_numbering(forwarded.group).epoch_of(term));
             if forwarded.is_repeat {
                 self.env().show_path("forwarded_repeat");
             }
@@ -41,7 +54,7 @@ impl Broker {
                     group: forwarded.group,
                     role: forwarded.permission.map_or(Role::Plain, Role::Permitted),
                     acks: forwarded.acks,
-                    leader_epoch: None,
+                    leader_epoch,
                     reply: reply.with_origin(Origin::Steered { is_repeat: forwarded.is_repeat }),
                     // The follower keeps the partition within its own share.
                     pending: view.add_pending(0),
@@ -57,6 +70,24 @@ impl Broker {
                 broker.parts.user_calls.respond(&caller, Ok(call::encode_results(results)));
             }
         });
+    }
+
+    /// `None` if the call was meant for an earlier process of this node.
+    fn transit(&self, node: NodeId, validity: &Validity) -> Option<Transit> {
+        let (Validity { client, connection, since, expires, .. }, cluster) = (validity, &self.parts.cluster);
+        Some(Transit {
+            route: Route { client: *client, node, connection: *connection },
+            since: cluster.instant_of(*since)?,
+            expires: Some(cluster.instant_of(*expires)?),
+        })
+    }
+
+    /// Whether a follower has lately been silent for almost as long as it takes to give its calls up. Those of
+    /// 0.4.0 don't tell their age.
+    fn was_silent(&self, node: NodeId) -> bool {
+        let timeout = self.config().election_timeout();
+        self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= timeout * 3 / 4
+            && !planted("forwarded-at-any-age")
     }
 
     /// The whole batch; `None` if its download is gone. Its records are a copy, so they keep no object in memory.

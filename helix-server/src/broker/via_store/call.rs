@@ -3,17 +3,33 @@
 //! A call may be lost, late or overtaken. Each batch says all that the leader needs to know of the others.
 
 use bytes::Bytes;
-use helix_raft::{GroupId, ReplicaId};
+use helix_raft::{GroupId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::partition::append_request::{Acks, AppendError, AppendResult, Appended};
 use crate::partition::producers::SequenceError;
 use crate::partition::reference::{Downloaded, ObjectId, Reference};
 use crate::partition::transactions::{Permission, TransactionRefusal};
+use crate::peers::clocks::Moment;
 use crate::versioned;
 
 /// The version byte that tells this call from other requests of nodes. Needs `Level::SHARED_OBJECTS`.
 const FORWARDED: u8 = 2;
+/// That of a call with a [`Validity`]. Needs `Protocol::SAFE_DEFAULTS`.
+const EXPIRING: u8 = 3;
+
+/// When the leader may take a call. The moments are of its own clock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Validity {
+    /// The producer and its connection, as in `Route`.
+    pub(super) client: u64,
+    pub(super) connection: u64,
+    /// The follower had not read the request yet.
+    pub(super) since: Moment,
+    pub(super) expires: Moment,
+    /// For each batch, the only term in which it may be appended.
+    pub(super) terms: Vec<Term>,
+}
 
 /// A batch that the follower has validated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,9 +84,12 @@ impl Batches {
     }
 }
 
-/// Encodes a call: the batches, and then the tails that it carries.
-pub(super) fn encode(batches: &Batches, tails: &[Bytes]) -> Bytes {
-    let mut call = versioned::encode_as(FORWARDED, batches);
+/// Encodes a call: its validity if the leader knows that, the batches, and then the tails that it carries.
+pub(super) fn encode(validity: Option<&Validity>, batches: &Batches, tails: &[Bytes]) -> Bytes {
+    let mut call = match validity {
+        Some(validity) => versioned::encode_as(EXPIRING, &(validity, batches)),
+        None => versioned::encode_as(FORWARDED, batches),
+    };
     call.reserve_exact(tails.iter().map(Bytes::len).sum());
     tails.iter().for_each(|tail| call.extend_from_slice(tail));
     call.into()
@@ -78,20 +97,29 @@ pub(super) fn encode(batches: &Batches, tails: &[Bytes]) -> Bytes {
 
 /// Whether a request of another node is such a call.
 pub(crate) fn is_forwarded(call: &[u8]) -> bool {
-    call.first() == Some(&FORWARDED)
+    matches!(call, [FORWARDED | EXPIRING, ..])
 }
 
 /// For each batch of a call, its tail if the call carries that.
 pub(super) type Tails<'a> = Vec<Option<&'a [u8]>>;
 
-pub(super) fn decode(call: &[u8]) -> Option<(Batches, Tails<'_>)> {
-    let (batches, mut rest) = postcard::take_from_bytes::<Batches>(call.get(1..)?).ok()?;
+pub(super) fn decode(call: &[u8]) -> Option<(Option<Validity>, Batches, Tails<'_>)> {
+    let (validity, rest) = match call.split_first()? {
+        (&EXPIRING, rest) => {
+            postcard::take_from_bytes::<Validity>(rest).ok().map(|(it, rest)| (Some(it), rest))?
+        }
+        (_, rest) => (None, rest),
+    };
+    let (batches, mut rest) = postcard::take_from_bytes::<Batches>(rest).ok()?;
+    if validity.as_ref().is_some_and(|it| it.terms.len() != batches.list.len()) {
+        return None;
+    }
     let tail_of = |batch: &Forwarded| match batch.has_tail {
         true => rest.split_off(..batch.tail_bytes as usize).map(Some),
         false => Some(None),
     };
     let tails = batches.list.iter().map(tail_of).collect::<Option<_>>()?;
-    Some((batches, tails))
+    Some((validity, batches, tails))
 }
 
 /// The errors that arise at the leader. A variant never changes, and new variants are appended.
@@ -164,10 +192,18 @@ mod tests {
         }
     }
 
+    fn validity(batches: usize) -> Validity {
+        let [since, expires] = [10, 20].map(|ms| Moment { process: helix_raft::Incarnation(6), ms });
+        Validity { client: 4, connection: 5, since, expires, terms: vec![Term(8); batches] }
+    }
+
     #[test]
     fn a_call_keeps_its_bytes() {
         let batches = Batches { list: vec![carried()], ..Batches::default() };
-        assert_eq!(encode(&batches, &["ab".into()])[..], [2, 0, 1, 7, 2, 0, 1, 1, 9, 2, 0, 1, b'a', b'b']);
+        let call = encode(None, &batches, &["ab".into()]);
+        assert_eq!(call[..], [2, 0, 1, 7, 2, 0, 1, 1, 9, 2, 0, 1, b'a', b'b']);
+        let expiring = encode(Some(&validity(1)), &batches, &["ab".into()]);
+        assert_eq!(expiring[..], [&[3, 4, 5, 6, 10, 6, 20, 1, 8], &call[1..]].concat());
         let appended = Appended { base_offset: 3, log_append_time_ms: -1, log_start_offset: 0 };
         let results =
             vec![Ok(appended), Err(SequenceError::AfterRejection.into()), Err(AppendError::Timeout)];
@@ -185,9 +221,13 @@ mod tests {
         assert_eq!(Some(batches.place_of(&downloaded)), place, "a source is listed once");
         batches.list = vec![carried(), Forwarded { place, has_tail: false, ..carried() }, carried()];
         assert_eq!(batches.downloaded(&batches.list[1]), Some((reference, &downloaded.holders[..])));
-        let call = encode(&batches, &["ab".into(), "cd".into()]);
-        let tails = vec![Some(&b"ab"[..]), None, Some(b"cd")];
-        assert_eq!(decode(&call), Some((batches, tails)));
-        assert!((0..call.len()).all(|length| decode(&call[..length]).is_none()));
+        let carried: [Bytes; 2] = ["ab".into(), "cd".into()];
+        for validity in [None, Some(validity(3))] {
+            let call = encode(validity.as_ref(), &batches, &carried);
+            let tails = vec![Some(&b"ab"[..]), None, Some(b"cd")];
+            assert_eq!(decode(&call), Some((validity, batches.clone(), tails)));
+            assert!((0..call.len()).all(|length| decode(&call[..length]).is_none()));
+        }
+        assert_eq!(decode(&encode(Some(&validity(2)), &batches, &carried)), None, "a batch has no term");
     }
 }

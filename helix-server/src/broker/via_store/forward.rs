@@ -1,37 +1,57 @@
 //! Sends the batches that this follower has taken to their leaders, and passes the results on.
+//!
+//! A call that is held up must not be appended after its producer has got an error, and has written more. So it
+//! names the terms of its batches, and when it expires by the leader's own clock. Without a response, this node
+//! reports no error until the call has expired, or those terms have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use helix_raft::ReplicaId;
+use helix_raft::{GroupId, ReplicaId, Term, planted};
 use tokio::task::coop::unconstrained;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-use super::call::{self, Batches, Forwarded};
+use super::UNREAD_TIME;
+use super::call::{self, Batches, Forwarded, Validity};
 use crate::broker::Broker;
 use crate::broker::user_calls::UserCallError;
 use crate::ids::NodeId;
-use crate::partition::append_request::{AppendError, AppendRequest, AppendResult, Role};
+use crate::partition::append_request::{Acks, AppendError, AppendRequest, AppendResult, Role};
 use crate::partition::producers::Origin;
 use crate::peers::NotSent;
 use crate::peers::codec::user_call::UserCallPart;
+use crate::peers::hello::Protocol;
+use crate::tier::shared::transfer::DEADLINE;
+
+/// The batches of one request for one leader.
+#[derive(Default)]
+struct Call {
+    batches: Vec<AppendRequest>,
+    /// For each batch, the term of its leader.
+    terms: Vec<(GroupId, Term)>,
+}
 
 impl Broker {
     /// Sends batches in this order. Each request has its own calls, so a partition that is stuck delays only the
     /// requests that have it.
     pub(super) fn forward(self: &Arc<Self>, batches: Vec<AppendRequest>) {
-        let mut calls: BTreeMap<(u64, ReplicaId), Vec<AppendRequest>> = BTreeMap::new();
+        let mut calls: BTreeMap<(u64, ReplicaId), Call> = BTreeMap::new();
         for batch in batches {
-            match self.leaders().get(batch.group).and_then(|it| it.leader) {
-                Some(leader) if leader == self.parts.cluster.own_disk() => self.append(batch),
-                Some(leader) => calls.entry((batch.reply.arrival().request, leader)).or_default().push(batch),
+            match self.leaders().get(batch.group).and_then(|it| Some((it.leader?, it.term))) {
+                Some((leader, _)) if leader == self.parts.cluster.own_disk() => self.append(batch),
+                Some((leader, term)) => {
+                    let call = calls.entry((batch.reply.arrival().request, leader)).or_default();
+                    call.terms.push((batch.group, term));
+                    call.batches.push(batch);
+                }
                 None => batch.reply.send(Err(AppendError::NotLeader)),
             }
         }
-        for ((_, leader), batches) in calls {
-            let mut calling = Box::pin(Arc::clone(self).call_leader(leader, batches));
+        for ((_, leader), call) in calls {
+            let mut calling = Box::pin(Arc::clone(self).call_leader(leader, call));
             // The first poll sends the call, even if this task has used up its turn. Tasks could send theirs in
             // another order.
             if unconstrained(calling.as_mut()).now_or_never().is_none() {
@@ -40,13 +60,9 @@ impl Broker {
         }
     }
 
-    async fn call_leader(self: Arc<Self>, leader: ReplicaId, batches: Vec<AppendRequest>) {
-        let results = match self.parts.cluster.node_of(leader) {
-            Some(node) => self.results_from(node, self.encode(leader, &batches)).await,
-            None => Err(AppendError::NotLeader),
-        };
-        let mut results = results.map(Vec::into_iter);
-        for batch in batches {
+    async fn call_leader(self: Arc<Self>, leader: ReplicaId, call: Call) {
+        let mut results = self.results_from(leader, &call).await.map(Vec::into_iter);
+        for batch in call.batches {
             // Only the leader's append is a success.
             batch.reply.send(match &mut results {
                 Ok(results) => results.next().unwrap_or(Err(AppendError::Timeout)),
@@ -55,7 +71,78 @@ impl Broker {
         }
     }
 
-    fn encode(&self, leader: ReplicaId, batches: &[AppendRequest]) -> Bytes {
+    async fn results_from(&self, leader: ReplicaId, call: &Call) -> Result<Vec<AppendResult>, AppendError> {
+        let node = self.parts.cluster.node_of(leader).ok_or(AppendError::NotLeader)?;
+        let (validity, expired) = self.validity(node, call).ok_or(AppendError::NotLeader)?;
+        let AppendRequest { acks, reply, .. } = &call.batches[0];
+        if !reply.keep_open(expired) && *acks != Acks::None {
+            return Err(AppendError::Timeout);
+        }
+        let (body, sent) = (self.encode(leader, validity.as_ref(), &call.batches), Instant::now());
+        let until = expired.max(sent + self.config().commit_timeout());
+        let calling = self.parts.user_calls.send(node, UserCallPart::NodeRequest(node), body, until);
+        let response = tokio::select! {
+            biased;
+            response = calling => response,
+            () = self.until_hopeless(node, &call.terms, expired) => return Err(AppendError::NotLeader),
+        };
+        match response {
+            Ok(response) => {
+                self.tier().shared.call_times.lock().insert(node, sent.elapsed());
+                call::decode_results(&response).ok_or(AppendError::Timeout)
+            }
+            Err(UserCallError::Timeout) => Err(AppendError::Timeout),
+            Err(UserCallError::NotSent(NotSent::QueueFull)) => Err(AppendError::Overloaded),
+            Err(_) => Err(AppendError::NotLeader),
+        }
+    }
+
+    /// What a call tells its leader, and when it has surely expired there. `None` if it is too old to be sent.
+    fn validity(&self, leader: NodeId, call: &Call) -> Option<(Option<Validity>, Instant)> {
+        let (cluster, first, now) = (&self.parts.cluster, call.batches.first()?, Instant::now());
+        if planted("forwarded-at-any-age") {
+            return Some((None, now));
+        }
+        let (transit, lifetime) = (first.reply.transit()?, self.lifetime(leader, first));
+        // A later reading would make a request look young that has waited in a paused or cut-off node.
+        let heard = cluster.heard_by(leader, transit.since).filter(|it| now < it.at + lifetime)?;
+        if cluster.protocol_with(leader) < Protocol::SAFE_DEFAULTS {
+            // A leader of 0.4.0 takes a call at any age.
+            return Some((None, now + self.config().commit_timeout()));
+        }
+        let validity = Validity {
+            client: transit.route.client,
+            connection: transit.route.connection,
+            since: heard.moment,
+            expires: heard.moment.after(lifetime),
+            terms: call.terms.iter().map(|(_, term)| *term).collect(),
+        };
+        // The leader's clock may run a little slower.
+        Some((Some(validity), heard.at + lifetime + lifetime / 16))
+    }
+
+    /// The time for a request's wait in this node, and its way to the leader. On a crowded link it grows with the
+    /// backlog, or every call would expire.
+    fn lifetime(&self, leader: NodeId, batch: &AppendRequest) -> Duration {
+        let (config, last_call) = (self.config(), self.tier().shared.call_times.lock().get(&leader).copied());
+        let way = 2 * config.election_timeout().max(last_call.unwrap_or_default());
+        let needed = config.shared_object_linger() + DEADLINE + way;
+        // Java's producer gives a request up by itself after its timeout.
+        let client = batch.reply.client().filter(|_| batch.acks != Acks::None);
+        UNREAD_TIME + client.map_or(needed, |it| needed.min(it.timeout))
+    }
+
+    /// Waits until the leader counts as lost, and a late call can do no harm.
+    async fn until_hopeless(&self, leader: NodeId, terms: &[(GroupId, Term)], expired: Instant) {
+        self.unless_lost(leader, std::future::pending::<()>()).await;
+        let goes_on = |(group, term): &(GroupId, Term)| {
+            self.leaders().get(*group).is_some_and(|it| it.term == *term && it.leader.is_some())
+        };
+        let mut changes = self.leaders().watch();
+        while terms.iter().any(goes_on) && timeout_at(expired, changes.changed()).await == Ok(Ok(())) {}
+    }
+
+    fn encode(&self, leader: ReplicaId, validity: Option<&Validity>, batches: &[AppendRequest]) -> Bytes {
         let (metrics, mut call, mut tails) =
             (self.metrics().shared_objects(), Batches::default(), Vec::new());
         for AppendRequest { group, batch, role, acks, reply, .. } in batches {
@@ -79,24 +166,6 @@ impl Broker {
                 has_tail,
             });
         }
-        call::encode(&call, &tails)
-    }
-
-    /// The call ends as soon as its node counts as lost, because another node takes over its partitions then.
-    async fn results_from(&self, node: NodeId, call: Bytes) -> Result<Vec<AppendResult>, AppendError> {
-        let until = Instant::now() + self.config().commit_timeout();
-        let calling = self.parts.user_calls.send(node, UserCallPart::NodeRequest(node), call, until);
-        let mut nodes = self.liveness().watch();
-        let lost = async { while self.is_alive(node) && nodes.changed().await.is_ok() {} };
-        tokio::select! {
-            biased;
-            response = calling => match response {
-                Ok(response) => call::decode_results(&response).ok_or(AppendError::Timeout),
-                Err(UserCallError::Timeout) => Err(AppendError::Timeout),
-                Err(UserCallError::NotSent(NotSent::QueueFull)) => Err(AppendError::Overloaded),
-                Err(_) => Err(AppendError::NotLeader),
-            },
-            () = lost => Err(AppendError::NotLeader),
-        }
+        call::encode(validity, &call, &tails)
     }
 }

@@ -20,7 +20,7 @@ pub fn read_references(meta: &[u8], payloads: &Bytes) {
         drop(codec::decode(&append.meta, whole));
     }
     drop(call::decode_results(payloads));
-    let (batches, tails) = call::decode(payloads).unwrap_or_default();
+    let (_, batches, tails) = call::decode(payloads).unwrap_or_default();
     for (forwarded, tail) in batches.list.iter().zip(tails) {
         assert!(batches.downloaded(forwarded).is_none_or(|(it, _)| it.length == forwarded.tail_bytes));
         let tail = Bytes::copy_from_slice(tail.unwrap_or_default());

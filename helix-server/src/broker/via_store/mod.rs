@@ -13,17 +13,22 @@ mod setting;
 pub(crate) mod share;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use helix_raft::planted;
 use tokio::time::Instant;
 
 use super::Broker;
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::append_request::{Appended, append_replies};
+use crate::partition::append_request::{Acks, AppendError, AppendRequest, Appended, append_replies};
 use crate::partition::reference::{Downloaded, Reference, Replicas};
 use crate::tier::shared::queue::{Held, Outcome, Waiting};
 use crate::tier::shared::{Produced, SharingState};
 
+/// A request counts as this much older than its reading. After a pause, a node reads what its sockets hold
+/// within this time, so those requests count as sent before the pause.
+pub(crate) const UNREAD_TIME: Duration = Duration::from_millis(200);
 /// Waiting batches take at most this fraction of the memory for produce requests (one half).
 const QUEUE_SHARE: usize = 2;
 /// Requests wait far longer for the store than for Raft, so they don't count against
@@ -113,14 +118,24 @@ impl Broker {
     fn pass_on(self: &Arc<Self>, batches: impl IntoIterator<Item = Produced>) {
         let (me, mut forwarded) = (self.parts.cluster.own_disk(), Vec::new());
         for Produced { request, is_forwarded } in batches {
-            // A follower may have become the leader. Its later batches then take the short way too.
-            if is_forwarded && self.leaders().get(request.group).and_then(|it| it.leader) != Some(me) {
+            if self.is_given_up(&request) {
+                request.reply.send(Err(AppendError::NotLeader));
+            } else if is_forwarded && self.leaders().get(request.group).and_then(|it| it.leader) != Some(me) {
                 forwarded.push(request);
             } else {
+                // A follower may have become the leader. Its later batches then take the short way too.
                 self.append(request);
             }
         }
         self.forward(forwarded);
+    }
+
+    /// Whether a steered producer has got a timeout or closed its connection, and may write through another node.
+    fn is_given_up(&self, AppendRequest { acks, reply, .. }: &AppendRequest) -> bool {
+        let Some(client) = reply.client().filter(|_| *acks != Acks::None) else { return false };
+        // A node that stops reads no more requests, but their clients still wait.
+        let has_left = client.reading.is_closed() && !self.dirs().is_stopping.load(Ordering::Relaxed);
+        (has_left || !reply.keep_open(Instant::now())) && !planted("forwarded-at-any-age")
     }
 
     fn count_bypass(&self, reason: Bypass, bytes: usize) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::DecodeError;
 use crate::ids::NodeId;
+use crate::peers::clocks::Moment;
 use crate::peers::frame::{self, FRAME_HEADER_BYTES, FrameError, FrameKind};
 
 /// A part of a user call.
@@ -33,6 +34,8 @@ pub enum UserCallPart {
     Abandoned,
     /// A request in the name of the sender itself, for this node. Another node passes it on.
     NodeRequest(NodeId),
+    /// A request that the receiver refuses from this moment on, because its sender then reports an error.
+    ExpiringRequest(UserRequest, Moment),
 }
 
 /// Who sends a request, and which one it is.

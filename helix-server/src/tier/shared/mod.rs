@@ -9,6 +9,7 @@ pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use helix_raft::{GroupId, ReplicaId};
 use parking_lot::Mutex;
@@ -17,6 +18,7 @@ use tokio::sync::Notify;
 use self::queue::Queue;
 use super::Tier;
 use crate::budget::Budget;
+use crate::ids::NodeId;
 use crate::ops::metrics::shared_objects::Bypass;
 use crate::partition::append_request::AppendRequest;
 use crate::shard::Shards;
@@ -49,6 +51,8 @@ pub(crate) struct Sharing {
     /// A batch has gone directly, because its receiver is suspended.
     pub(crate) probe_wanted: Notify,
     pub(crate) memory: Budget,
+    /// How long each leader took to respond to the last forwarded call.
+    pub(crate) call_times: Mutex<BTreeMap<NodeId, Duration>>,
 }
 
 impl Sharing {
@@ -59,6 +63,7 @@ impl Sharing {
             round_changed: Notify::new(),
             probe_wanted: Notify::new(),
             memory: Budget::new(memory_bytes),
+            call_times: Mutex::default(),
         }
     }
 

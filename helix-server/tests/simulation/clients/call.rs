@@ -96,7 +96,6 @@ impl Nodes {
         Self { rack: Some(rack), ..self.clone() }
     }
 
-    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn reliable(&self) -> Self {
         Self { is_reliable: true, ..self.clone() }
     }

@@ -35,13 +35,22 @@ struct Contents {
     log_start: i64,
 }
 
+/// What a producer may expect of the order of its messages.
+#[derive(Debug, Clone, Copy)]
+enum Order {
+    /// They are stored once and in order.
+    Strict,
+    /// Copies of a message come before the next one.
+    WithCopies,
+}
+
 /// The knowledge of all clients.
 pub(crate) struct Ledger {
     witness: Arc<Witness>,
     contents: Mutex<BTreeMap<Partition, Contents>>,
     groups: Mutex<HashMap<Partition, GroupId>>,
-    /// Lanes whose messages must be stored once and in order.
-    strict: Mutex<HashMap<u32, bool>>,
+    /// The lanes that keep an order.
+    orders: Mutex<HashMap<u32, Order>>,
 }
 
 impl Ledger {
@@ -50,7 +59,7 @@ impl Ledger {
             witness,
             contents: Mutex::default(),
             groups: Mutex::default(),
-            strict: Mutex::default(),
+            orders: Mutex::default(),
         })
     }
 
@@ -64,7 +73,12 @@ impl Ledger {
 
     /// Adds a lane; `strict` if its producer is idempotent.
     pub(crate) fn begin_lane(&self, lane: u32, strict: bool) {
-        self.strict.lock().insert(lane, strict);
+        self.orders.lock().extend(strict.then_some((lane, Order::Strict)));
+    }
+
+    /// Adds a lane whose producer has no idempotence, and one message in flight.
+    pub(crate) fn begin_orderly_lane(&self, lane: u32) {
+        self.orders.lock().insert(lane, Order::WithCopies);
     }
 
     /// Sets the Raft group of a partition.
@@ -162,7 +176,7 @@ impl Ledger {
     /// Checks all messages after everything was read.
     pub(crate) fn judge(&self) {
         let all = self.contents.lock();
-        let strict = self.strict.lock();
+        let orders = self.orders.lock();
         for (partition, contents) in &*all {
             let mut newest: HashMap<u32, u64> = HashMap::new();
             let lost_from = self.lost_from(partition).unwrap_or(i64::MAX);
@@ -174,7 +188,12 @@ impl Ledger {
                 }
                 let MessageId { lane, number } = slot.message;
                 let earlier = newest.insert(lane, number);
-                if strict.get(&lane) == Some(&true) && earlier.is_some_and(|earlier| earlier >= number) {
+                let is_out_of_order = match orders.get(&lane).zip(earlier) {
+                    Some((Order::Strict, earlier)) => earlier >= number,
+                    Some((Order::WithCopies, earlier)) => earlier > number,
+                    None => false,
+                };
+                if is_out_of_order {
                     self.report_violation(format!(
                         "{partition:?}: offset {offset} has message {number} of lane {lane} after {earlier:?}"
                     ));

@@ -23,6 +23,7 @@ pub(crate) mod newcomers;
 #[path = "../../support/newest.rs"]
 mod newest;
 pub(crate) mod offsets;
+pub(crate) mod orderly;
 pub(crate) mod outputs;
 pub(crate) mod producer;
 pub(crate) mod reader;

@@ -192,3 +192,96 @@ fn a_follower_that_is_behind_reports_the_end_of_the_leader() {
         assert_eq!(end, Some(offset + 1));
     });
 }
+
+/// Writes to the leader, and checks that nothing is appended after that when `release` ends a delay.
+async fn assert_nothing_follows(world: &World, leader: &Connection, release: impl FnOnce()) {
+    let newest = ask(leader, &plain(20)).await.expect("the leader takes it");
+    release();
+    assert_replicas_agree(world).await;
+    assert_eq!(reader::list_offset(leader, &partition(), -1).await, Some(newest + 1));
+}
+
+fn cut_off(world: &World, place: Place) {
+    for other in followers(place) {
+        world.network.cut(place, other);
+        world.network.cut(other, place);
+    }
+}
+
+/// The next write has another client id, so only the age of the call protects it.
+#[test]
+fn a_late_call_is_not_appended_after_its_error() {
+    for timeout_ms in [500, 30_000] {
+        block_on(async {
+            let (world, place) = cluster(ViaStore::DEFAULTS).await;
+            let [follower, _] = followers(place);
+            let node = connect_in_rack(&world, follower);
+            world.machines[follower].turn_clock(86_400_000);
+            cut_off(&world, follower);
+            assert!(ask(&node, &plain(20).with_timeout_ms(timeout_ms)).await.unwrap_err().is_retriable());
+            assert_nothing_follows(&world, &connect(&world, place), || world.network.heal()).await;
+        });
+    }
+}
+
+/// The call has not expired when it arrives. Its producer has closed the connection, or lost it with its node.
+#[test]
+fn a_late_call_is_not_appended_after_its_producer_has_moved() {
+    for is_killed in [false, true] {
+        block_on(async {
+            let (mut world, place) = cluster(ViaStore { linger_ms: Some(1), ..ViaStore::DEFAULTS }).await;
+            let [follower, _] = followers(place);
+            let node = connect_in_rack(&world, follower);
+            world.network.cut(follower, place);
+            send(&node, &plain(20)).await.abort();
+            sleep(MOMENT).await;
+            drop(node);
+            if is_killed {
+                world.machines[follower].kill_process();
+            }
+            let leader = world.nodes.in_rack(RACKS.as_bytes()[follower].into()).connect(place).unwrap();
+            let newest = ask(&leader, &plain(20)).await.expect("the leader takes it");
+            world.network.heal();
+            sleep(5 * SETTLED).await;
+            assert_eq!(reader::list_offset(&leader, &partition(), -1).await, Some(newest + 1));
+        });
+    }
+}
+
+/// The producer keeps the connection open. The follower reads the request together with new heartbeats.
+#[test]
+fn a_late_request_in_the_socket_of_a_paused_follower_is_not_appended() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore::DEFAULTS).await;
+        let [follower, _] = followers(place);
+        let node = connect_in_rack(&world, follower);
+        world.machines[follower].pause();
+        let waiting = send(&node, &plain(20)).await;
+        sleep(5 * SETTLED).await;
+        assert_nothing_follows(&world, &connect(&world, place), || world.machines[follower].resume()).await;
+        assert!(result(waiting).await.unwrap_err().is_retriable());
+    });
+}
+
+#[test]
+fn a_late_batch_does_not_leave_the_queue_after_its_timeout_or_its_connection() {
+    for closes in [false, true] {
+        block_on(async {
+            let (world, place) = cluster(ViaStore { linger_ms: Some(1500), ..EAGER }).await;
+            let leader = connect(&world, place);
+            let end = reader::list_offset(&leader, &partition(), -1).await;
+            for node in [place, followers(place)[0]].map(|place| connect_in_rack(&world, place)) {
+                if closes {
+                    send(&node, &plain(20)).await.abort();
+                    sleep(MOMENT).await;
+                } else {
+                    let timed_out = ask(&node, &plain(20).with_timeout_ms(100)).await;
+                    assert_eq!(timed_out, Err(ResponseError::RequestTimedOut));
+                    sleep(2 * SETTLED).await;
+                }
+            }
+            assert_replicas_agree(&world).await;
+            assert_eq!(reader::list_offset(&leader, &partition(), -1).await, end);
+        });
+    }
+}
