@@ -12,7 +12,9 @@ use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
 use super::schema_rules;
 use super::submit_valid::submit_valid;
-use super::{access_settings, cordons, group_configs, lock_outs, logger_configs, mirrors, names};
+use super::{
+    access_settings, cordons, group_configs, history_deletion, lock_outs, logger_configs, mirrors, names,
+};
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::config::kind::{ConfigKind, list};
@@ -175,6 +177,12 @@ pub(super) async fn change<R: AlteredResource>(
         };
         outcomes.extend(submit_valid(changes, submit).await.into_iter().map(|outcome| outcome.map(drop)));
     }
+    if !validate_only {
+        let changed =
+            resources.iter().zip(&outcomes).filter(|(it, outcome)| it.key().0 == TOPIC && outcome.is_ok());
+        let topics = Vec::from_iter(changed.map(|(it, _)| it.key().1));
+        history_deletion::await_leaders(broker, &topics).await;
+    }
     outcomes
 }
 
@@ -204,7 +212,11 @@ async fn check(
     if let Subject::Topic(topic) = &subject {
         check_mirror(context, topic, resource.tags(), &requested, replace)?;
     }
-    let command = MetadataCommand::AlterConfigs(resolve(context, &image, &subject, &requested, replace)?);
+    let change = resolve(context, &image, &subject, &requested, replace)?;
+    if let Subject::Topic(topic) = &subject {
+        history_deletion::check(broker, topic, &change).await?;
+    }
+    let command = MetadataCommand::AlterConfigs(change);
     let guarded = access_settings::guard_bans(context, command.clone())?;
     lock_outs::check_settings(context, &command).await.map(|()| guarded)
 }

@@ -65,6 +65,7 @@ mod find_coordinator;
 mod forwarding;
 mod group_configs;
 mod heartbeat;
+mod history_deletion;
 mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;

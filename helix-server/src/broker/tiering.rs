@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::Broker;
 use super::later_request::LaterRequest;
 use super::returns::Returns;
-use crate::config::tiering::ENABLE;
+use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion};
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 use crate::ops::tier_report::{TierReport, TierSample};
@@ -21,6 +21,8 @@ use crate::peers::hello::Protocol;
 /// Pages and commands show the rest without a slow node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const OBJECT_DELETION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further topics are named once these are dealt with.
+const MAX_NAMED_TOPICS: usize = 20;
 
 /// By partition, the leader's epoch and its log start.
 pub(crate) type LogStarts = BTreeMap<GroupId, (i32, i64)>;
@@ -89,7 +91,27 @@ impl Broker {
                 ),
             })
         };
-        samples.into_iter().filter_map(warning).collect()
+        samples.into_iter().filter_map(warning).chain(self.undeleted_history().await).collect()
+    }
+
+    /// Names the topics whose settings ask for a deletion of their history that no change has ordered.
+    async fn undeleted_history(&self) -> Option<Warning> {
+        let image = self.image();
+        let mut topics = Vec::from_iter(image.topics().filter(|it| asks_for_deletion(&it.configs)));
+        topics.retain(|it| !image.deletes_history(it.topic_id));
+        let groups = BTreeSet::from_iter(topics.iter().flat_map(|it| &it.partitions).map(|it| it.group));
+        let reports = self.tier_reports(Some(groups).filter(|it| !it.is_empty())?).await;
+        topics.retain(|topic| topic.partitions.iter().any(|it| reports.contains_key(&it.group)));
+        (!topics.is_empty()).then(|| Warning {
+            title: format!(
+                "{DELETE_ON_DISABLE}=true has not deleted the history of {}",
+                Vec::from_iter(topics.iter().take(MAX_NAMED_TOPICS).map(|it| it.name.as_str())).join(", ")
+            ),
+            advice:
+                "It was stored when it had no effect. To keep the history, unset it. To delete the history, \
+                     unset it and set it again."
+                    .to_owned(),
+        })
     }
 
     /// Partitions are missing if their log starts at 0, or if no confirmed leader answers.

@@ -116,7 +116,8 @@ mod tests {
         remote.log.copy.disable remote.log.delete.on.disable remote.storage.enable retention.bytes \
         retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms \
         unclean.leader.election.enable helix.write.durability helix.isr.shrink.enable helix.leader.racks \
-        helix.replicate.via.store confluent.key.schema.validation confluent.value.schema.validation \
+        helix.replicate.via.store helix.recover.without.history \
+        confluent.key.schema.validation confluent.value.schema.validation \
         errors.deadletterqueue.group.enable consumer.assignment.interval.ms consumer.heartbeat.interval.ms \
         consumer.session.timeout.ms share.assignment.interval.ms share.auto.offset.reset \
         share.delivery.count.limit share.heartbeat.interval.ms share.isolation.level \

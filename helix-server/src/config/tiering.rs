@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
+pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
+pub(crate) const RECOVER_WITHOUT_HISTORY: &str = "helix.recover.without.history";
 pub(crate) const STORE: &str = "helix.remote.store";
 pub(crate) const STANDBY_OF: &str = "helix.standby.of";
 pub(crate) const RESTORED_FROM: &str = "helix.restored.from";
@@ -51,4 +53,10 @@ pub(crate) fn is_true(value: &str) -> bool {
 
 pub(crate) fn is_enabled(of_topic: &BTreeMap<String, String>) -> bool {
     of_topic.get(ENABLE).is_some_and(|it| is_true(it))
+}
+
+/// Whether tiering is off, and the history is to go with it. Metadata commands depend on this, so the rule
+/// never changes.
+pub(crate) fn asks_for_deletion(of_topic: &BTreeMap<String, String>) -> bool {
+    !is_enabled(of_topic) && of_topic.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it))
 }

@@ -467,7 +467,6 @@ mod tests {
             ("flush.ms", "1000"),
             ("leader.replication.throttled.replicas", "0:1,1:1"),
             ("leader.replication.throttled.replicas", "*"),
-            ("remote.log.delete.on.disable", "true"),
             ("unclean.leader.election.enable", "true"),
         ] {
             check(name, value).unwrap_or_else(|error| panic!("{error}"));

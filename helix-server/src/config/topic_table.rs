@@ -252,8 +252,9 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Boolean,
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
-        doc: "Whether remote data is deleted when tiered storage is switched off.",
-        effect: NoEffect("records stay in the store until retention or DeleteRecords removes them"),
+        doc: "Whether the records that only the store has are [deleted when tiering is switched off](tiering.md#turning-it-off).",
+        // The metadata notes the change that orders the deletion.
+        effect: Text(|_, _| ()),
     },
     TopicProperty {
         name: "remote.storage.enable",
@@ -359,6 +360,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: Any,
         default: Retired,
         doc: "Whether records reach replicas in other racks [through the object store](replicate-via-store.md). That saves traffic between zones, but a write takes hundreds of milliseconds, and producers need larger batches. Below about 4 MB/s in the cluster it saves no money.",
+        effect: Text(|_, _| ()),
+    },
+    TopicProperty {
+        name: super::tiering::RECOVER_WITHOUT_HISTORY,
+        kind: ConfigKind::Boolean,
+        valid: Any,
+        default: Retired,
+        doc: "Whether a forced recovery may [continue without a history](tiering.md#getting-the-history-back) that it can't read, and reuse its offsets. It needs `remote.storage.enable=false`.",
         effect: Text(|_, _| ()),
     },
     TopicProperty {

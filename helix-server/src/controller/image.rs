@@ -30,6 +30,7 @@ use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::config::agreement::NodeSettings;
+use crate::config::tiering::asks_for_deletion;
 use crate::config::tiering::is_true;
 use crate::config::topic::{ISR_SHRINK, MIRROR};
 use crate::ids::NodeId;
@@ -145,6 +146,8 @@ pub struct ClusterImage {
     pub(super) deleted: Arc<DeletedTopics>,
     /// None below level 23.
     pub(super) sessions: Arc<ConsoleSessions>,
+    /// The topics whose history a change has ordered to be deleted. None below level 25.
+    pub(super) history_deletions: BTreeSet<Uuid>,
     /// The term of the last entry; 0 below level 16.
     pub(super) term: u64,
 }
@@ -607,6 +610,7 @@ impl ClusterImage {
             self.moves.forget(partition.group);
             self.intents.forget(partition.group);
         }
+        self.history_deletions.remove(&topic_id);
         if self.levels.helix() >= Level::DELETED_TOPICS
             && let Some(last) = topic.partitions.last()
         {
@@ -654,11 +658,26 @@ impl ClusterImage {
         }
     }
 
+    /// Whether a change has ordered the deletion of a topic's history. Settings alone don't, because they may
+    /// be from a time when they had no effect.
+    pub(crate) fn deletes_history(&self, topic_id: Uuid) -> bool {
+        self.history_deletions.contains(&topic_id)
+    }
+
+    pub(crate) fn topics_that_delete_history(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.history_deletions.iter().filter_map(|topic_id| self.topics.get(*topic_id))
+    }
+
     fn alter_configs(&mut self, change: &ConfigChange) -> CommandResult {
         match change.subject {
             ConfigSubject::Topic(topic_id) => {
                 let topic = self.topics.get(topic_id).ok_or(CommandError::UnknownTopic)?;
                 let configs = change.apply_to(&topic.configs);
+                if !asks_for_deletion(&configs) {
+                    self.history_deletions.remove(&topic_id);
+                } else if !asks_for_deletion(&topic.configs) && self.levels.helix() >= Level::SAFE_DEFAULTS {
+                    self.history_deletions.insert(topic_id);
+                }
                 if configs != topic.configs {
                     let altered = TopicImage { configs, ..(**topic).clone() };
                     self.topics.insert(Arc::new(altered));

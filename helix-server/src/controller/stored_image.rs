@@ -66,10 +66,12 @@ enum Part {
     DeletedTopics = 18,
     /// From level 23 on.
     ConsoleSessions = 19,
+    /// From level 25 on.
+    HistoryDeletions = 20,
 }
 
 impl Part {
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 20] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -89,6 +91,7 @@ impl Part {
         Self::ForgottenGroups,
         Self::DeletedTopics,
         Self::ConsoleSessions,
+        Self::HistoryDeletions,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -108,6 +111,7 @@ impl Part {
             Level::ARBITRATION => &Self::ALL[..16],
             Level::FORGOTTEN_GROUPS => &Self::ALL[..17],
             Level::DELETED_TOPICS => &Self::ALL[..18],
+            _ if level < Level::SAFE_DEFAULTS => &Self::ALL[..19],
             _ => &Self::ALL,
         }
     }
@@ -239,6 +243,7 @@ impl ClusterImage {
             Part::ForgottenGroups => bytes(&self.forgotten),
             Part::DeletedTopics => bytes(&self.deleted),
             Part::ConsoleSessions => bytes(&self.sessions),
+            Part::HistoryDeletions => bytes(&self.history_deletions),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
@@ -299,6 +304,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let forgotten = decode_later(parts, Part::ForgottenGroups)?;
     let deleted = decode_later(parts, Part::DeletedTopics)?;
     let sessions = decode_later(parts, Part::ConsoleSessions)?;
+    let history_deletions = decode_later(parts, Part::HistoryDeletions)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -333,6 +339,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         forgotten,
         deleted,
         sessions,
+        history_deletions,
         ..image
     }))
 }

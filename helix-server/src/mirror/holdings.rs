@@ -1,7 +1,7 @@
 //! The list of what a cluster holds. Mirrors and restores go through it, and copy or report each kind. Pure.
 
 use crate::config::shared_objects::VIA_STORE;
-use crate::config::tiering::{RESTORED_FROM, STANDBY_OF};
+use crate::config::tiering::{DELETE_ON_DISABLE, RECOVER_WITHOUT_HISTORY, RESTORED_FROM, STANDBY_OF};
 use crate::config::topic::{OF_MIRRORS, REGISTRY};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +93,8 @@ pub(crate) fn of_broker_setting(name: &str) -> Treatment {
 pub(crate) fn of_topic_setting(name: &str) -> Treatment {
     match name {
         _ if name == REGISTRY || OF_MIRRORS.contains(&name) => Treatment::Own,
+        // Each cluster decides about its own history in the store.
+        DELETE_ON_DISABLE | RECOVER_WITHOUT_HISTORY => Treatment::Machines,
         _ if has_word(name, "replicas isr racks") => Treatment::Machines,
         _ => Treatment::Copied,
     }
@@ -129,7 +131,7 @@ mod tests {
             Kind::Acls => "access acls",
             Kind::Users => "access users",
             Kind::BrokerSettings => "broker_configs settings",
-            Kind::TopicSettings => "topics",
+            Kind::TopicSettings => "topics history_deletions",
             Kind::GroupSettings => "group_configs",
             Kind::Quotas => "quotas",
             Kind::Machines => {

@@ -10,7 +10,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::broker::Broker;
-use crate::config::tiering::{ENABLE, is_enabled, is_true};
+use crate::config::tiering::{ENABLE, RECOVER_WITHOUT_HISTORY, asks_for_deletion, is_enabled, is_true};
 use crate::controller::attachments::Attachment;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::internal_topics::is_coordinated;
@@ -25,7 +25,6 @@ use crate::tier::object::{SEGMENTS, parse_name};
 const PROOF_TIME: Duration = Duration::from_secs(10);
 const PROOF_PAUSE: Duration = Duration::from_millis(200);
 pub(super) const STORE_REQUESTS_AT_ONCE: usize = 32;
-pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
 /// Switching tiering off keeps the history.
 fn is_or_was_tiered(configs: &BTreeMap<String, String>) -> bool {
@@ -33,7 +32,8 @@ fn is_or_was_tiered(configs: &BTreeMap<String, String>) -> bool {
 }
 
 fn is_given_up(configs: &BTreeMap<String, String>) -> bool {
-    !is_enabled(configs) && configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it))
+    let goes_without = configs.get(RECOVER_WITHOUT_HISTORY).is_some_and(|it| is_true(it));
+    asks_for_deletion(configs) || (goes_without && !is_enabled(configs))
 }
 
 /// Which partitions may have history. The settings of their topics can't tell, because a forced recovery of

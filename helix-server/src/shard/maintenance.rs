@@ -56,6 +56,7 @@ impl Shard {
             self.write_refused_starts();
             self.context.throttle.observe();
             self.trim_history();
+            self.delete_disabled_history();
         } else if !self.work.newly_led.is_empty() {
             self.publish_newly_led();
         }

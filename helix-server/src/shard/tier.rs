@@ -9,6 +9,7 @@ use helix_raft::{GroupId, Membership, ReplicaId, planted};
 use crate::config::tiering::is_enabled;
 use crate::controller::moves::Move;
 use crate::partition::Fate;
+use crate::partition::reader::trimmed_end;
 use crate::partition::view::PartitionView;
 use crate::shard::core::Shard;
 use crate::shard::mailbox::TierMessage;
@@ -33,6 +34,20 @@ impl Shard {
                 if view.leadership() == leadership {
                     self.propose_fate(group, Fate::Tiered, |next_offset| segment.command(next_offset));
                 }
+            }
+        }
+    }
+
+    /// As leader, deletes the records that only the store has, where `remote.log.delete.on.disable` orders that.
+    pub(super) fn delete_disabled_history(&mut self) {
+        let image = self.context.image.load_full();
+        for group in image.topics_that_delete_history().flat_map(|it| &it.partitions).map(|it| it.group) {
+            let Some(view) = self.replicas.get(group).and(self.context.partitions.get(group)) else {
+                continue;
+            };
+            let local_start = trimmed_end(&self.context.dir(group).wal, &view);
+            if local_start > view.log_start() && self.has_current_metadata() {
+                self.guarded(group, |shard| shard.advance_log_start(group, local_start));
             }
         }
     }

@@ -23,7 +23,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The operator interrupts the command after this time, and repeats it on the next node.
 const PATIENCE: Duration = Duration::from_secs(20);
 const GIVE_UP_HISTORY: [(&str, &str); 2] =
-    [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    [("remote.storage.enable", "false"), ("helix.recover.without.history", "true")];
 
 /// The way to one process.
 pub(crate) struct AdminSocket {

@@ -3,6 +3,8 @@
 mod expiry;
 mod policy;
 
+use std::collections::BTreeMap;
+
 use super::confirm::Confirmation;
 use super::failure::Failure;
 use super::output::counted;
@@ -13,6 +15,8 @@ use crate::client::cluster::Cluster;
 use crate::client::configs::{Config, Resource};
 use crate::client::offsets::Isolation;
 use crate::client::topics::Topic;
+use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion};
+use crate::ops::tier_report::{TIER_TAG, TierReport};
 use crate::ordered::CollectOrdered;
 pub(super) use expiry::Expiry;
 use policy::{Changes, Policy, Removal};
@@ -29,7 +33,9 @@ pub(super) async fn confirm(
     changes: &Changes,
 ) -> Result<(), Failure> {
     let (topics, node) = match resource {
-        _ if !confirmation.is_needed() || !policy::is_affected(changes) => return Ok(()),
+        _ if !confirmation.is_needed() || !(policy::is_affected(changes) || affects_history(changes)) => {
+            return Ok(());
+        }
         Resource::Group(_) | Resource::Loggers(_) => return Ok(()),
         Resource::Topic(name) => (cluster.topics(std::slice::from_ref(name)).await?, cluster.controller_id()),
         Resource::AllBrokers => (cluster.all_topics().await?, cluster.controller_id()),
@@ -44,7 +50,9 @@ pub(super) async fn confirm(
     for topic in &topics {
         let configs = cluster.visible_configs(&topic.name).await;
         let (old, new) = (Policy::of(&configs), Policy::after(&configs, &of_broker, resource, changes));
-        let losses = losses(cluster, topic, &old.removals(&new), &mut sizes).await;
+        let mut removals = if policy::is_affected(changes) { old.removals(&new) } else { Vec::new() };
+        removals.extend(deletes_history(&configs, changes).then_some(Removal::History));
+        let losses = losses(cluster, topic, &removals, &mut sizes).await;
         if !losses.is_empty() && previews.len() == MAX_NAMED_TOPICS {
             previews.push("Further topics lose records too.\n".to_owned());
             break;
@@ -55,6 +63,21 @@ pub(super) async fn confirm(
     }
     previews.extend(hidden_losses(&of_broker, resource, changes).filter(|_| is_default));
     if previews.is_empty() { Ok(()) } else { confirmation.ask(&previews.concat()) }
+}
+
+fn affects_history(changes: &Changes) -> bool {
+    changes.iter().any(|(name, _)| [ENABLE, DELETE_ON_DISABLE].contains(&name.as_str()))
+}
+
+/// Whether a change orders the deletion of a topic's history, or may do so because its settings are hidden.
+fn deletes_history(configs: &[Config], changes: &Changes) -> bool {
+    let before = configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?))).collect_map();
+    let mut after = before.clone();
+    if configs.is_empty() {
+        after.insert(DELETE_ON_DISABLE.to_owned(), "true".to_owned());
+    }
+    after.extend(changes.iter().map(|(name, value)| (name.clone(), value.clone().unwrap_or_default())));
+    affects_history(changes) && !asks_for_deletion(&before) && asks_for_deletion(&after)
 }
 
 /// With ACLs, a default also holds for topics that the user's list lacks.
@@ -101,6 +124,15 @@ async fn losses(
                 }
                 known.as_ref().and_then(|sizes| excess(sizes.get(&topic.name)?, max_bytes))
             }
+            Removal::History => {
+                let reports: BTreeMap<_, TierReport> = cluster.reports(TIER_TAG, &[topic]).await;
+                let local_start = |key| reports.get(key).map(|it| &it.local_start);
+                let lost: i64 =
+                    next.iter().map(|(key, end)| span((key, local_start(key).unwrap_or(end)))).sum();
+                let all = counted(all, "record");
+                (lost > 0)
+                    .then(|| format!("This deletes up to {lost} of {all}: those that only the store has."))
+            }
             Removal::Superseded => {
                 Some(format!("Of {}, compaction keeps only the newest of each key.", counted(all, "record")))
             }
@@ -129,6 +161,27 @@ fn excess(replicas: &[(i32, i64)], max_bytes: i64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn history_goes_with_the_change_that_completes_both_settings() {
+        let config = |(name, value): (&str, &str)| Config {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+            source: String::new(),
+            is_own: true,
+            is_read_only: false,
+            synonyms: Vec::new(),
+        };
+        let deletes = |enable, delete, (name, value): (&str, Option<&str>)| {
+            let configs = [(ENABLE, enable), (DELETE_ON_DISABLE, delete)].map(config);
+            deletes_history(&configs, &[(name.to_owned(), value.map(str::to_owned))])
+        };
+        assert!(deletes("true", "true", (ENABLE, Some("false"))) && deletes("true", "true", (ENABLE, None)));
+        assert!(deletes("false", "false", (DELETE_ON_DISABLE, Some("true"))));
+        assert!(!deletes("true", "false", (ENABLE, Some("false"))));
+        assert!(!deletes("true", "false", (DELETE_ON_DISABLE, Some("true"))));
+        assert!(!deletes("false", "true", (ENABLE, Some("false"))));
+    }
 
     #[test]
     fn a_lower_or_unknown_default_may_cost_hidden_topics_their_records() {

@@ -30,6 +30,8 @@ pub(super) enum Removal {
     BeyondBytes(i64),
     Superseded,
     Tombstones,
+    /// The records that only the store has.
+    History,
     Unknown,
 }
 

@@ -16,6 +16,11 @@ const WARNINGS = [
     "This can permanently delete messages.",
   ],
   [
+    /^remote\.(storage\.enable|log\.delete\.on\.disable)$/,
+    "With remote.storage.enable=false and remote.log.delete.on.disable=true, the messages that only the " +
+      "object store has are permanently deleted.",
+  ],
+  [
     /^helix\.replicate\.via\.store/,
     "While this is true, each write takes hundreds of milliseconds, and producers need larger batches " +
       "(batch.size=1000000, linger.ms=100). Below about 4 MB/s in the cluster, it saves no money.",

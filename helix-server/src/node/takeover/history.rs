@@ -10,12 +10,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT, retention};
 use crate::broker::Broker;
+use crate::config::tiering::{ENABLE, RECOVER_WITHOUT_HISTORY};
 use crate::controller::attachments::Attachment;
 use crate::controller::hosted::Named;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
-use crate::recovery::history::{DELETE_ON_DISABLE, Found, HistoryError, Listing, find};
+use crate::recovery::history::{Found, HistoryError, Listing, find};
 
 /// The command waits for the answer. It can be repeated for the rest.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,8 +72,8 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
             Ok(history) => found.extend(history.filter(|it| it.offsets.end > log_end).map(|it| (group, it.attachment))),
             // This replica reaches as far, so it reuses none of those offsets.
             Err(HistoryError::NotDescribed { end }) if end <= log_end => {}
-            Err(why) if waits_for_store => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To give the history up, first set \
-                     remote.storage.enable=false and {DELETE_ON_DISABLE}=true"))),
+            Err(why) if waits_for_store => refused.push((group, format!("the store may have its history, but {why}. Run this again later. To continue without the history, first set \
+                     {ENABLE}=false and {RECOVER_WITHOUT_HISTORY}=true"))),
             // No failure of the store holds up other topics.
             Err(_) if log_end > 0 => {}
             Err(_) => found.extend(broker.image().attachments().get(&group).map(|_| (group, Attachment::default()))),

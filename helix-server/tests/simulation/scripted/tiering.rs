@@ -324,3 +324,28 @@ fn an_outage_does_not_hide_a_copy_of_the_cluster() {
         assert_eq!(world.store.segments().await, before);
     });
 }
+
+const DISABLE_AND_DELETE: [(&str, &str); 2] =
+    [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+
+#[test]
+fn disabling_with_deletion_removes_the_history_and_keeps_the_records_on_the_disks() {
+    block_on(async {
+        let world = cluster().await;
+        let nodes = world.nodes.reliable();
+        let (place, _) = leader(&world).await;
+        sleep(5 * SETTLED).await;
+        admin::configure(&nodes, Some(TOPIC), &DISABLE_AND_DELETE[..1]).await;
+        sleep(SETTLED).await;
+        let node = nodes.connect(place).expect("it runs");
+        let local_start = reader::list_offset(&node, &partition(), -1).await.expect("it leads");
+        assert!(takes_records(&node).await);
+        assert_only_in_store(&world, 0).await;
+
+        admin::configure(&nodes, Some(TOPIC), &DISABLE_AND_DELETE[1..]).await;
+        assert_eq!(reader::list_offset(&node, &partition(), -2).await, Some(local_start));
+        assert_eq!(read(&world, place, local_start).await, Ok(Some(local_start)));
+        sleep(300 * SETTLED).await;
+        assert_eq!(world.store.segments().await.len(), 0);
+    });
+}

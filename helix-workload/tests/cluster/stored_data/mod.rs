@@ -20,6 +20,7 @@ mod registered;
 mod shared;
 mod shrunk;
 mod tiered;
+mod untiered;
 mod via_store;
 
 use std::fs;
@@ -93,6 +94,9 @@ fn open(stored: &str) {
     if version >= tiered::FROM {
         tiered::check(&cluster);
     }
+    if version >= untiered::FROM {
+        untiered::check(&cluster);
+    }
     if version >= attached::FROM {
         attached::check(&cluster);
     }
@@ -130,6 +134,7 @@ fn data_of_this_version_can_be_opened() {
         mirrored::write(&cluster);
         tiered::write(&cluster);
         attached::write(&cluster);
+        untiered::write(&cluster);
         via_store::write(&cluster);
         registered::write(&cluster);
         shared::write(&cluster);
@@ -150,6 +155,7 @@ fn data_of_this_version_can_be_opened() {
         via_store::check(&cluster);
         attached::check(&cluster);
         tiered::check(&cluster);
+        untiered::check(&cluster);
         demoted::check(&cluster);
         shrunk::check(&cluster);
         mirrored::check(&cluster);
