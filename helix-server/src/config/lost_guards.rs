@@ -81,7 +81,9 @@ fn of_listener<'a>(config: &'a ServerConfig, listener: &ListenerConfig) -> Lost<
 impl Lost<'_> {
     fn refusal(&self) -> String {
         let (Self { what, lines, open_value }, name) = (self, &self.lines.name);
-        let uncovered = lines.in_force().map(|line| format!(" ({} may only be uncovered by it)", line.place));
+        let uncovered = lines
+            .in_force()
+            .map(|line| format!(" ({} may have been overridden then, so it doesn't count)", line.place));
         format!(
             "this node {what} at its last start, but the line for {name} is missing{}. Restore it: check --config, \
              the flags and the variables. To open the node on purpose, start it once with `--set {name}={open_value}`",

@@ -96,7 +96,9 @@ async fn the_nodes_of_a_cluster_keep_a_retention_on_old_and_new_disks() {
         server.write("client", "security.protocol=PLAINTEXT");
         server.launch(&format!("{}{KEEPS}", lines(id)));
     }
-    for (id, server) in servers.iter().enumerate() {
+    for (id, server) in servers.iter_mut().enumerate() {
+        // `check` replaces the file, which the node must have read.
+        server.logs("ready: Kafka").await;
         until_registered(server, &lines(id), &format!("keeps {KEEPS}")).await;
     }
     until_health(&servers[0], |_| true).await;
