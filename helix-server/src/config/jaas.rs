@@ -124,9 +124,10 @@ impl Iterator for Tokens<'_> {
 }
 
 impl Tokens<'_> {
-    /// One slash is enough to begin a comment that ends with the line.
+    /// One slash is enough to begin a comment that ends with the line. Java skips the character after it, even
+    /// the end of a line.
     fn skip_comment(&mut self) {
-        if self.0.next_if_eq(&'*').is_none() {
+        if self.0.next() != Some('*') {
             while self.0.next_if(|it| !is_line_end(*it)).is_some() {}
             return;
         }
@@ -218,6 +219,7 @@ mod tests {
             ("M required user_a=1 /* user_b=hunter;", "doesn't end"),
             ("M required user_a=/hunter;", "option 1"),
             ("M required user_a=;", "option 1"),
+            ("M required /\nuser_a=hunter;", "doesn't end"),
             ("M required user_a=1 # user_b=hunter;", "option 2"),
             ("M required user_a=\"s\"hunter\" user_b=\"2\";", "option 2"),
             ("M required user_a=hunter==;", "option 2"),
