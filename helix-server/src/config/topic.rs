@@ -159,8 +159,6 @@ pub struct Draft {
     pub(super) after_max_ms: Option<i64>,
     /// Applies in each direction for which the two above are not set.
     pub(super) difference_max_ms: Option<i64>,
-    /// `flush.messages=1`: records are synced before they are acknowledged.
-    pub(super) synced_each: bool,
     pub(super) compression_type: CompressionType,
     pub(super) gzip_level: GzipLevel,
     pub(super) zstd_level: i32,
@@ -259,7 +257,6 @@ impl Draft {
             before_max_ms: None,
             after_max_ms: None,
             difference_max_ms: None,
-            synced_each: false,
             is_mirror: false,
             tiering: Tiering::default(),
         }
@@ -299,8 +296,7 @@ impl Draft {
             true => (self.config.retention_ms, self.config.retention_bytes),
             false => (-1, -1),
         };
-        let implied =
-            (self.synced_each || self.config.flush.syncs_each_record()).then_some(WriteDurability::Fsync);
+        let implied = self.config.flush.syncs_each_record().then_some(WriteDurability::Fsync);
         let write_durability = self.config.write_durability.or(implied);
 
         TopicConfig {

@@ -1,6 +1,9 @@
 //! The table of topic configurations: all of Apache Kafka 4.1, those that only releases before 4.0 had, and
 //! Helix's own.
 
+use std::time::Duration;
+
+use super::durability::FlushLimits;
 use super::kind::ConfigKind;
 use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::tiering::is_true;
@@ -87,18 +90,18 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(1),
         default: Literal { value: "9223372036854775807", brokers: Same("log.flush.interval.messages") },
-        doc: "Number of records after which the log is synced to disk. With `1`, records are synced before they are acknowledged, as with `helix.write.durability=fsync`, which wins if both are set. With any other value, the node decides (`helix.wal.background.sync.ms`).",
-        effect: Number(|draft, number| draft.synced_each = number == 1),
+        doc: "A replica syncs after so many records. With `1`, records are synced before they are acknowledged, as with `helix.write.durability=fsync`, which wins if both are set.",
+        effect: Number(|draft, number| draft.config.flush.records = FlushLimits::limit(number)),
     },
     TopicProperty {
         name: "flush.ms",
         kind: ConfigKind::Long,
         valid: AtLeast(0),
         default: Literal { value: "9223372036854775807", brokers: NotSet("log.flush.interval.ms") },
-        doc: "Time after which the log is synced to disk.",
-        effect: NoEffect(
-            "all topics of a node are synced together, after `helix.wal.background.sync.ms` at the latest; `flush.messages=1` syncs before each acknowledgement",
-        ),
+        doc: "A replica begins to sync a record after this time at the latest. `0` works like `flush.messages=1`.",
+        effect: Number(|draft, ms| {
+            draft.config.flush.time = FlushLimits::limit(ms).map(Duration::from_millis)
+        }),
     },
     TopicProperty {
         name: "follower.replication.throttled.replicas",
@@ -407,7 +410,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::String,
         valid: Words(&["replication-only", "fsync"]),
         default: Broker("helix.write.durability"),
-        doc: "When a write with `acks=all` succeeds: once a majority of replicas has it in the page cache, or once a majority has synced it to disk. A node's default is its `--write-durability`.",
+        doc: "When a write with `acks=all` succeeds: once a majority of replicas has it in the page cache, or once a majority has synced it to disk. A node's default is its `--write-durability`. If neither is set, a partition with one replica is synced.",
         effect: Text(|draft, text| {
             draft.config.write_durability =
                 Some(if text == "fsync" { WriteDurability::Fsync } else { WriteDurability::ReplicationOnly });
