@@ -71,6 +71,7 @@ impl LaterRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partition::reference::{ObjectId, Reference};
 
     const GROUP: GroupId = GroupId(7);
     const DISK: ReplicaId = ReplicaId(9);
@@ -95,6 +96,9 @@ mod tests {
         assert_eq!(bytes(|it| LaterRequest::LeadersDigest(DISK, it)), [2, 8, 9]);
         assert_eq!(bytes(LaterRequest::Impaired), [2, 9]);
         assert_eq!(bytes(|it| LaterRequest::Refill(DISK, vec![GROUP], it)), [2, 10, 9, 1, 7]);
+        let range = Reference { object: ObjectId([5; 16]), position: 1, length: 2 };
+        let download = bytes(|it| LaterRequest::Download(Portion { range, crc32: 3, own_bytes: 4 }, it));
+        assert_eq!(download, [&[2, 11][..], &[5; 16], &[1, 2, 3, 4]].concat());
     }
 
     #[test]
