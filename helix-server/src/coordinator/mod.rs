@@ -27,6 +27,7 @@ mod find;
 pub(crate) mod groups;
 mod groups_topic;
 mod hand_over;
+pub(crate) mod hanging;
 pub(crate) mod hash;
 pub(crate) mod lag;
 mod log;

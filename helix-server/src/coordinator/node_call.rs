@@ -15,6 +15,7 @@ use super::schema_registry::Forwarded;
 use super::share::archived::ArchivedRun;
 use super::share::held::Held;
 use super::transactions::call::{Join, Request, TransactionError};
+use super::transactions::fate::{Fate, Overdue};
 use super::transactions::state::Member;
 use crate::backoff::Backoff;
 use crate::broker::Broker;
@@ -103,6 +104,8 @@ pub(crate) enum NodeCall {
     BugReport(Returns<BTreeMap<String, String>>),
     /// Lets the damaged replicas of these groups vote in forced elections. It may be repeated.
     AllowVotes(Vec<GroupId>, Returns<Result<(), String>>),
+    /// Asks the coordinator of this partition what becomes of these transactions.
+    Fates(Member, Vec<Overdue>, Returns<Option<Vec<Fate>>>),
 }
 
 /// What a node asks another one for the console.
@@ -158,6 +161,7 @@ impl NodeCall {
             | Self::AllowVotes(..)
             | Self::Report(ReportCall::SharedObjects(_))
             | Self::BugReport(_) => Protocol::RECOVERY,
+            Self::Fates(..) => Protocol::SAFE_DEFAULTS,
         }
     }
 }
@@ -275,6 +279,10 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn has_committed(self, partition: Member, producer_id: i64) -> Option<bool> {
         self.ask(|it| NodeCall::HasCommitted(partition, producer_id, it)).await
+    }
+
+    pub(super) async fn fates(self, partition: Member, overdue: Vec<Overdue>) -> Option<Option<Vec<Fate>>> {
+        self.ask(|it| NodeCall::Fates(partition, overdue, it)).await
     }
 
     pub(crate) async fn survey(self, limit: Duration) -> Option<Survey> {

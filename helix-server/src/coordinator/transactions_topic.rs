@@ -13,6 +13,7 @@ use super::runtime::Deliver;
 use super::transactions::call::{
     Answer, Filter, Join, Markers, Origin, Request, TransactionCall, TransactionError,
 };
+use super::transactions::fate::{Fate, Overdue};
 use super::transactions::space::Limits;
 use super::transactions::state::{Member, Phase};
 use super::transactions::{Retention, Transactions};
@@ -123,6 +124,27 @@ impl TransactionCoordinators {
     pub(crate) async fn has_committed_here(&self, partition: &Member, producer_id: i64) -> bool {
         let phases = self.phases_here(partition, producer_id).await;
         phases.is_some_and(|phases| phases.contains(&Phase::Complete { is_commit: true }))
+    }
+
+    /// What becomes of each of these transactions. `None` unless every coordinator responds.
+    pub(super) async fn fates(&self, overdue: &[Overdue]) -> Option<Vec<Fate>> {
+        let (broker, topic) = (self.broker(), self.topic_image()?);
+        let ask = async |partition: Member| match broker.running_leader(partition.group)? {
+            node if node == broker.node() => self.fates_here(&partition, overdue.to_vec()).await,
+            node => Callee::new(broker, node).fates(partition, overdue.to_vec()).await?,
+        };
+        let mut fates = vec![Fate::Abandoned; overdue.len()];
+        for response in join_all((0..).map_while(|number| Member::of(&topic, number)).map(ask)).await {
+            let response = response.filter(|it| it.len() == overdue.len())?;
+            fates.iter_mut().zip(response).for_each(|(fate, known)| *fate = known.max(*fate));
+        }
+        Some(fates)
+    }
+
+    /// The same for one coordinator on this node.
+    pub(crate) async fn fates_here(&self, partition: &Member, overdue: Vec<Overdue>) -> Option<Vec<Fate>> {
+        let call = |reply| TransactionCall::Fates(overdue, reply);
+        self.call_partition_confirmed(partition.partition as usize, call).await.ok()
     }
 
     async fn phases_here(&self, partition: &Member, producer_id: i64) -> Option<Vec<Phase>> {

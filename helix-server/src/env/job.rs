@@ -132,6 +132,8 @@ jobs! {
     FullDiskRetention = "full_disk_retention", Restarts;
     /// Notes unclean recoveries of the schema registry's partition.
     SchemaLossCheck = "schema_loss_check", Restarts;
+    /// Ends the transactions that no coordinator will end.
+    HangingTransactions = "hanging_transactions", Restarts;
     /// Coordinates the groups, transactions or schemas of one internal partition. It restarts from the log.
     PartitionCoordinator = "partition_coordinator", Restarts;
     /// Stores the progress of one share group in one partition. The next fetch restarts it.

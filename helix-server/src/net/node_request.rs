@@ -90,6 +90,9 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             NodeCall::HasCommitted(partition, producer_id, returns) => {
                 returns.encode(&services.transactions.has_committed_here(&partition, producer_id).await)
             }
+            NodeCall::Fates(partition, overdue, returns) => {
+                returns.encode(&services.transactions.fates_here(&partition, overdue).await)
+            }
             NodeCall::Survey(returns) => returns.encode(&survey::of_this_node(&services.broker).await),
             NodeCall::Force(groups, lost, returns) => {
                 returns.encode(&services.recovery.force_for_peer(&services.broker, groups, lost).await)

@@ -17,6 +17,7 @@ use super::{
 use crate::api::Services;
 use crate::broker::Broker;
 use crate::broker::via_store::share;
+use crate::coordinator::hanging;
 use crate::env::{Job, Task};
 use crate::node::parts::Parts;
 use crate::tier::worker;
@@ -39,6 +40,13 @@ pub(super) fn start(
     tasks.push(env.start_restarting_job(Job::SchemaLossCheck, Arc::clone(services), |services| async move {
         services.schemas.note_losses().await;
     }));
+    tasks.push(env.start_restarting_job(
+        Job::HangingTransactions,
+        Arc::clone(services),
+        |services| async move {
+            hanging::run(&services.groups, &services.transactions).await;
+        },
+    ));
     tasks.push(env.start_restarting_job(
         Job::DevAnnouncement,
         announcing,

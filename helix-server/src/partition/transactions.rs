@@ -68,7 +68,7 @@ pub(crate) struct Open {
 /// The last marker of a producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ended {
-    number: u64,
+    pub(crate) number: u64,
     pub(super) offset: i64,
     pub(crate) epoch: i16,
     pub(crate) coordinator_epoch: i32,

@@ -39,6 +39,17 @@ fn calls_about_transactions_keep_their_bytes() {
 }
 
 #[test]
+fn the_call_about_hanging_transactions_keeps_its_bytes() {
+    let overdue = Overdue { group: GROUP, producer: PRODUCER, last_ended: 5, age: Duration::from_secs(9) };
+    assert_eq!(
+        bytes(|it| NodeCall::Fates(member(), vec![overdue], it)),
+        [1, 27, 1, b'a', 4, 7, 1, 7, 6, 2, 5, 9, 0]
+    );
+    let fates = [Fate::Abandoned, Fate::MayBeCommitted, Fate::Committed, Fate::Pending];
+    assert_eq!(versioned::encode(&Some(fates.to_vec())), [1, 1, 4, 0, 1, 2, 3]);
+}
+
+#[test]
 fn calls_about_share_groups_keep_their_bytes() {
     let load = LeaderCall::Load { leader_epoch: 2, start: None };
     assert_eq!(

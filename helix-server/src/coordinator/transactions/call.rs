@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::fate::{Fate, Overdue};
 use super::state::{Member, Phase, Transaction};
 use crate::coordinator::connections::Sender;
 use crate::coordinator::machine::{CoordinatorError, Reply};
@@ -22,6 +23,7 @@ pub(crate) enum TransactionCall {
     MarkersWritten(Arc<str>),
     Describe(String, Reply<Option<Transaction>>),
     List(Filter, Reply<Vec<Listed>>),
+    Fates(Vec<Overdue>, Reply<Vec<Fate>>),
     /// The number of ids, and of those with an open transaction.
     Count(Reply<(usize, usize)>),
 }

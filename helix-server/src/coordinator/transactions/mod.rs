@@ -9,6 +9,7 @@
 //! the next transaction's first record usually takes its place.
 
 pub(crate) mod call;
+pub(crate) mod fate;
 pub(crate) mod records;
 mod rules;
 pub(super) mod space;
@@ -407,6 +408,9 @@ impl StateMachine for Transactions {
             TransactionCall::MarkersWritten(id) => self.markers_written(&id, now, effects),
             TransactionCall::Count(reply) => reply.send(self.table.count()),
             TransactionCall::Describe(id, reply) => reply.send(self.table.get(&id).cloned()),
+            TransactionCall::Fates(overdue, reply) => {
+                reply.send(fate::of_all(self.table.iter().map(|(_, state)| state), &overdue, now.unix_ms));
+            }
             TransactionCall::List(filter, reply) => {
                 let selected = self.table.iter().filter(|(_, state)| filter.selects(state));
                 let listed = selected.map(|(id, it)| Listed {
