@@ -31,6 +31,7 @@ pub(crate) struct Clients {
     readers: Vec<(Partition, watch::Receiver<i64>)>,
     /// These read all history once more after the last fault.
     late_readers: Vec<(Partition, Reader)>,
+    outputs: Arc<Outputs>,
     /// Dropped with the simulation.
     reading: JoinSet<()>,
 }
@@ -109,7 +110,7 @@ impl Clients {
         for topic in TOPICS.into_iter().filter(|_| !plan.transactors.is_empty()) {
             reading.spawn(Arc::clone(&outputs).read(topic, plan.machines()));
         }
-        let mut clients = Self { tasks, stop, readers, late_readers, reading };
+        let mut clients = Self { tasks, stop, readers, late_readers, outputs, reading };
         clients.start_others(nodes, plan, ledger);
         clients
     }
@@ -180,6 +181,7 @@ impl Clients {
         while let Some(ended) = self.tasks.try_join_next() {
             ended.map_err(|error| format!("the task of a client failed: {error}"))?;
         }
+        self.outputs.has_ended_all()?;
         if !self.tasks.is_empty() {
             return Err(format!("clients that wait for responses: {}", self.tasks.len()));
         }

@@ -7,6 +7,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::clients::producer::Habits;
+use crate::clients::transactor;
 use crate::faults::{self, FAULTS, Fault};
 use crate::fleet::{DIR_SEEDS, Fleet};
 use crate::network::{LinkConditions, Place};
@@ -121,6 +122,8 @@ pub(crate) struct Plan {
     /// The mean pause between two requests to move a partition.
     pub(crate) moves_pause_ms: Option<u64>,
     pub(crate) synced: bool,
+    /// Nodes that are not `synced` name `replication-only`, so an only replica doesn't sync either.
+    pub(crate) names_unsynced: bool,
     /// Machines may lose power even if that loses acknowledged data.
     pub(crate) harsh: bool,
     /// Whether more may be lost than is guaranteed.
@@ -159,6 +162,8 @@ pub(crate) struct Plan {
     pub(crate) first_mixed_group: usize,
     /// For each transactor, whether it follows KIP-890.
     pub(crate) transactors: Vec<bool>,
+    /// With a low `transaction.max.timeout.ms`, leaders soon ask whether a transaction hangs.
+    pub(crate) max_transaction_ms: Option<u64>,
     /// The length of the schedule.
     pub(crate) steps: u64,
     pub(crate) random: SmallRng,
@@ -221,6 +226,8 @@ impl Plan {
                 .then(|| ((seed / 72 % 3) as Place, Sickness::ALL[(seed / 9 % 8) as usize])),
             nodes,
             synced,
+            names_unsynced: seed % 23 >= 19,
+            max_transaction_ms: Some(transactor::TIMEOUT_MS),
             harsh,
             may_lose: harsh && !synced,
             shrinking,
@@ -284,6 +291,7 @@ impl Plan {
         let may_shrink = self.shrinking != Shrinking::None;
         Promises {
             synced,
+            only_replica_syncs: synced || !self.names_unsynced,
             founders: self.nodes,
             may_lose,
             few_replicas: few_replicas || may_shrink,

@@ -16,6 +16,7 @@ mod missing_data;
 mod missing_lines;
 mod moves;
 mod pairs;
+mod power_failures;
 mod quiet_nodes;
 mod restores;
 mod returning_dirs;
@@ -74,6 +75,7 @@ fn calm_plan(nodes: usize, seed: u64) -> Plan {
         conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
         releases: None,
         transactors: Vec::new(),
+        max_transaction_ms: None,
         few_replicas: None,
         shrinking: crate::plan::Shrinking::None,
         retention_bytes: None,

@@ -263,9 +263,10 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         &listen,
         "--peer-advertise",
         &peer_address,
-        "--write-durability",
-        if plan.synced { "fsync" } else { "replication-only" },
     ];
+    if plan.synced || plan.names_unsynced {
+        words.extend(["--write-durability", if plan.synced { "fsync" } else { "replication-only" }]);
+    }
     for setting in [
         "helix.shards=2",
         "helix.disk.reserve.bytes=1048576",
@@ -313,6 +314,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     }
     let mut own = plan.fleet.settings(place, place >= plan.nodes);
     own.extend(plan.extras.via_store.into_iter().flat_map(ViaStore::settings));
+    own.extend(plan.max_transaction_ms.map(|ms| format!("transaction.max.timeout.ms={ms}")));
     words.extend(own.iter().flat_map(|setting| ["--set", setting]));
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {

@@ -59,6 +59,8 @@ struct Known {
     outcomes: BTreeMap<u32, bool>,
     /// By transactor, the highest offset whose commit was acknowledged.
     offsets: BTreeMap<u32, i64>,
+    /// The transactors that have given up, and wait for the end of all transactions.
+    waiting: i32,
 }
 
 pub(crate) struct Outputs {
@@ -200,6 +202,26 @@ impl Outputs {
             // The witness has no notification for this.
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
+    }
+
+    pub(crate) fn note_waiting(&self, change: i32) {
+        self.known.lock().waiting += change;
+    }
+
+    pub(crate) fn has_ended_all(&self) -> Result<(), String> {
+        match self.known.lock().waiting {
+            0 => Ok(()),
+            _ => Err("a transaction stays open".to_owned()),
+        }
+    }
+
+    /// Whether the leader of a topic has no open transaction; `None` without a response.
+    pub(crate) async fn is_stable(&self, topic: &str) -> Option<bool> {
+        let (node, partition) = (self.nodes.connect_to_leader(topic, 0).await?, partition(topic, 0));
+        let request = reader::request(&partition, reader::log_start(&node, &partition).await?, 1);
+        let mut response: FetchResponse = node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await?;
+        let data = response.responses.pop()?.partitions.pop()?;
+        (data.error_code == 0).then_some(data.last_stable_offset == data.high_watermark)
     }
 
     pub(crate) fn report(&self, text: &str) {

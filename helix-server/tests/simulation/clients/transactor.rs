@@ -25,7 +25,7 @@ use crate::network::Place;
 use crate::witness::Path;
 
 /// Short enough for a stalled transaction to time out.
-const TIMEOUT_MS: u64 = 4000;
+pub(crate) const TIMEOUT_MS: u64 = 4000;
 
 /// Whom a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,8 +92,15 @@ pub(crate) async fn run(
     tokio::select! {
         biased;
         () = outputs.lost() => {}
-        () = work => {}
+        () = work => return,
     }
+    // After a loss the application gives up. Its transaction must still end, wherever it is open.
+    while !stop.get() {
+        first.pause(1000).await;
+    }
+    outputs.note_waiting(1);
+    first.await_stable().await;
+    outputs.note_waiting(-1);
 }
 
 impl Transactor {
@@ -155,6 +162,18 @@ impl Transactor {
             ));
         }
         Ok(position)
+    }
+
+    /// Returns once no transaction holds up the consumers of the topics, or of the group's offset.
+    async fn await_stable(&mut self) {
+        for topic in TOPICS {
+            while self.outputs.is_stable(topic).await != Some(true) {
+                self.pause(500).await;
+            }
+        }
+        while self.position().await.is_err() {
+            self.pause(500).await;
+        }
     }
 
     /// Runs one transaction.

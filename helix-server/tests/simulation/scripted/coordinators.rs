@@ -13,7 +13,7 @@ use crate::clients::outputs::Outputs;
 use crate::clients::transactional::{PRODUCE, Sender};
 use crate::clients::transactor::{Target, connect_to_coordinator};
 
-async fn move_coordinators(world: &World, node: i32) {
+pub(super) async fn move_coordinators(world: &World, node: i32) {
     const STATE: &str = "__transaction_state";
     for number in
         0..world.image().expect("a running node").topic_named(STATE).expect("the topic").partitions.len()
@@ -93,7 +93,11 @@ pub(super) async fn outcome<T: Decodable + Send + 'static>(
     }
 }
 
-async fn write_in_transaction(world: &World, sender: &Sender, sequence: i32) -> Result<(), ResponseError> {
+pub(super) async fn write_in_transaction(
+    world: &World,
+    sender: &Sender,
+    sequence: i32,
+) -> Result<(), ResponseError> {
     let code = |it: &AddPartitionsToTxnResponse| {
         it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     };

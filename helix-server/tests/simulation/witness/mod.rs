@@ -99,6 +99,8 @@ impl Observer for WitnessOf {
 pub(crate) struct Promises {
     /// Data counts as stored once a majority has synced it.
     pub(crate) synced: bool,
+    /// The same holds for a group with one voter.
+    pub(crate) only_replica_syncs: bool,
     /// Number of nodes that found the cluster.
     pub(crate) founders: usize,
     /// More machines may lose power at once than the mode survives. Entries that no voter has any more may
@@ -774,8 +776,9 @@ impl Inner {
             return;
         }
         let must_be_synced = self.promises.synced || group == METADATA_GROUP || logged.digest.is_membership();
-        let must_be_synced = must_be_synced || self.is_shrunk(group);
         let voters = self.voters(group);
+        let has_one_copy = self.is_shrunk(group) || (voters == 1 && self.promises.only_replica_syncs);
+        let must_be_synced = must_be_synced || has_one_copy;
         let entry = (index, logged.term);
         let Some(held_by) = self.holdings.holders(group, entry, must_be_synced, known_incarnations) else {
             return;
@@ -917,6 +920,9 @@ impl Inner {
                 None if is_damaged_pair || is_damaged || has_lost_machines => continue,
                 None if self.announced.lets_election_lose(group, logged.digest.base_offset()) => continue,
                 None if self.promises.synced && !forced => "was synced".to_owned(),
+                None if self.promises.only_replica_syncs && is_alone && !forced => {
+                    "its only replica had acknowledged".to_owned()
+                }
                 None if self.promises.may_shrink
                     && !(self.promises.may_lose || forced || is_alone || was_alone) =>
                 {
