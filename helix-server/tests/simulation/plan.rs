@@ -65,8 +65,6 @@ pub(crate) struct Compaction {
     pub(crate) keys: u32,
     /// Each round compacts everything.
     pub(crate) is_eager: bool,
-    /// Otherwise, passes spare the records of this time.
-    pub(crate) segment_ms: &'static str,
     /// The policy is `compact,delete`.
     pub(crate) deletes: bool,
     /// Its settings and the throttle of moves change, and some timestamps are in the future.
@@ -84,7 +82,6 @@ impl Compaction {
         Self {
             keys: one_of(&[5, 40, 200]) as u32,
             is_eager: one_of(&[0, 1]) == 1,
-            segment_ms: ["1500", "4000"][one_of(&[0, 1]) as usize],
             deletes: one_of(&[0, 0, 1]) == 1,
             is_restless: one_of(&[0, 1]) == 1,
             delete_retention_ms: one_of(&[0, 500, 3000]),
@@ -95,6 +92,15 @@ impl Compaction {
                 piece_bytes: one_of(&[3000, 20_000]),
                 page_bytes: one_of(&[100, 1000]) as usize,
             },
+        }
+    }
+
+    /// The topic's `segment.ms`. Unless the plan is eager, it spares the records of a few rounds.
+    pub(crate) const fn segment_ms(self) -> &'static str {
+        match (self.is_eager, self.backoff_ms) {
+            (true, _) => "1",
+            (false, ..1000) => "1500",
+            (false, _) => "4000",
         }
     }
 

@@ -62,11 +62,9 @@ const fn policy(plan: Compaction) -> &'static str {
 
 /// Creates the topic, and has the witness keep its records.
 pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction, replicas: i16) {
-    let mut configs = vec![("cleanup.policy", policy(plan))];
+    let mut configs = vec![("cleanup.policy", policy(plan)), ("segment.ms", plan.segment_ms())];
     if plan.is_eager {
-        configs.extend([("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
-    } else {
-        configs.push(("segment.ms", plan.segment_ms));
+        configs.push(("min.cleanable.dirty.ratio", "0"));
     }
     admin::create_with(nodes, ledger, TABLE, (1, replicas), &configs).await;
     ledger.witness().keep_payloads(ledger.group(&partition()));
@@ -229,7 +227,7 @@ impl Keyed {
         if self.plan.is_eager || self.plan.is_restless || is_overridden {
             return Ok(());
         }
-        let (segment_ms, newest) = (self.plan.segment_ms.parse::<u64>().expect("a number"), newest(read));
+        let (segment_ms, newest) = (self.plan.segment_ms().parse::<u64>().expect("a number"), newest(read));
         for (offset, (key, value)) in committed.range(range) {
             let Some(written) = value.as_ref().and_then(|it| it.first_chunk()) else { continue };
             let age_ms = self.now_ms() - u64::from_be_bytes(*written);

@@ -139,7 +139,10 @@ fn only_the_replica_with_a_short_disk_spares_nothing_and_it_waits_for_no_check()
         settle().await;
         assert_eq!(offsets(&table, 2).await, [0, 1]);
         world.machines[2].fill_disk(100_000);
-        tokio::time::sleep(30 * SETTLED).await;
+        tokio::time::sleep(10 * SETTLED).await;
+        // A follower with a full disk serves no consumers.
+        world.machines[2].repair_disks();
+        tokio::time::sleep(120 * SETTLED).await;
         assert_eq!([offsets(&table, 0).await, offsets(&table, 2).await], [vec![0, 1], vec![1]]);
     });
 }
