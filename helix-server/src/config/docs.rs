@@ -87,8 +87,8 @@ Properties in the tables above work as described there. These have other names i
 const ACCESS_HEAD: &str = "
 Listeners use Kafka's `ssl.*` and `sasl.*` properties, for all or for one (`listener.name.NAME.ssl.client.auth`). [Security](security.md) lists them.
 
-**A node refuses to start rather than ignore a security setting.** It does so if `principal.builder.class` or
-a policy class has a value, or if an `ssl.*` or `sasl.*` property could restrict clients and no listener uses
+**A node refuses to start rather than ignore a security setting.** It does so if `principal.builder.class`, `security.providers` or
+a policy class has a value, with `rsm.config.encryption.enabled=true` or `log.cleaner.threads=0`, or if an `ssl.*` or `sasl.*` property could restrict clients and no listener uses
 it. Clients that try to alter such a property get `INVALID_CONFIG`. Quota properties are the exception: Helix
 ignores those in the next table, so set [quotas](security.md#quotas) with `kafka-configs`.
 

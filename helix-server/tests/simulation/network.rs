@@ -59,6 +59,8 @@ struct State {
     cut: BTreeSet<(Place, Place)>,
     /// Directions between two nodes with an extra delay.
     slow: BTreeMap<(Place, Place), Duration>,
+    /// The extra delay of calls, such as forwarded batches. Heartbeats and entries have other connections.
+    call_delay: Duration,
     /// Nodes that send records at a byte per millisecond.
     throttled: BTreeSet<Place>,
     /// Nodes that receive records at that rate.
@@ -151,6 +153,7 @@ impl Network {
             listeners: BTreeMap::new(),
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
+            call_delay: Duration::ZERO,
             throttled: BTreeSet::new(),
             throttled_inbound: BTreeSet::new(),
             pipes: Vec::new(),
@@ -188,6 +191,11 @@ impl Network {
         self.state.lock().slow.insert((from, to), by);
     }
 
+    /// Delays the calls between all nodes, until the network heals.
+    pub(crate) fn delay_calls(&self, by: Duration) {
+        self.state.lock().call_delay = by;
+    }
+
     pub(crate) fn throttle(&self, place: Place, is_throttled: bool) {
         let throttled = &mut self.state.lock().throttled;
         if is_throttled {
@@ -208,6 +216,7 @@ impl Network {
             let mut state = self.state.lock();
             state.cut.clear();
             state.slow.clear();
+            state.call_delay = Duration::ZERO;
             state.throttled_inbound.clear();
         }
         self.wake_all(|_| true);
@@ -381,7 +390,8 @@ impl State {
         if may_be_disturbed && self.chance(conditions.lost) {
             return;
         }
-        let delay = self.delay(pipe.from, pipe.to);
+        let extra = if kind == Some(FrameKind::UserCall) { self.call_delay } else { Duration::ZERO };
+        let delay = self.delay(pipe.from, pipe.to) + extra;
         if may_be_disturbed && self.chance(conditions.repeated) {
             let again = now + delay + self.delay(pipe.from, pipe.to) * 3;
             pipe.put(again, Item::Frame(frame.clone()));

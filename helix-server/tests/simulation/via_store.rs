@@ -14,6 +14,7 @@ use crate::clients::call::Nodes;
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::{admin, orderly};
 use crate::fleet::NO_RACK;
+use crate::network::Network;
 use crate::plan::TOPIC;
 use crate::world::World;
 
@@ -85,6 +86,19 @@ pub(crate) async fn produce_orderly(
         orderly::run(nodes.in_rack(rack), Arc::clone(&ledger), partition, lane, stop.clone())
     });
     futures_util::future::join_all(producers).await;
+}
+
+/// Holds the calls between nodes up again and again, because other faults seldom meet a forwarded batch.
+pub(crate) async fn delay_calls(network: Network, nodes: Nodes) {
+    let random_time =
+        |from_ms: u64, to_ms| Duration::from_millis(nodes.random(|it| it.random_range(from_ms..to_ms)));
+    loop {
+        // The pause until the next delay, and then its length.
+        sleep(random_time(0, 4000)).await;
+        network.delay_calls(random_time(500, 3000));
+        sleep(random_time(100, 700)).await;
+        network.delay_calls(Duration::ZERO);
+    }
 }
 
 fn topics(nodes: &Nodes) -> Vec<String> {

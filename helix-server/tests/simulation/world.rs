@@ -380,8 +380,16 @@ async fn run_phases(
     }
     world.store.mood.lock().is_faulty = true;
     let mut clients = Clients::start(&world.nodes, plan, ledger);
+    let delays = plan
+        .extras
+        .via_store
+        .map(|_| tokio::spawn(via_store::delay_calls(world.network.clone(), world.nodes.clone())));
     while world.steps() < steps && world.witness.verdict().is_none() {
         faults.next(world).await;
+    }
+    if let Some(delays) = delays {
+        delays.abort();
+        world.network.delay_calls(Duration::ZERO);
     }
     if plan.disaster != Disaster::None {
         faults.lose_machines(world);

@@ -86,7 +86,7 @@ impl Broker {
     /// 0.4.0 don't tell their age.
     fn was_silent(&self, node: NodeId) -> bool {
         let timeout = self.config().election_timeout();
-        self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= timeout * 3 / 4
+        self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= self.long_silence()
             && !planted("forwarded-at-any-age")
     }
 

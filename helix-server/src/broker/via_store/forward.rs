@@ -105,7 +105,11 @@ impl Broker {
         }
         let (transit, lifetime) = (first.reply.transit()?, self.lifetime(leader, first));
         // A later reading would make a request look young that has waited in a paused or cut-off node.
-        let heard = cluster.heard_by(leader, transit.since).filter(|it| now < it.at + lifetime)?;
+        let heard = cluster.heard_by(leader, transit.since)?;
+        // During a silence, the producer may have written to an earlier leader, of which this one knows nothing.
+        if transit.since - heard.at >= self.long_silence() || now >= heard.at + lifetime {
+            return None;
+        }
         if cluster.protocol_with(leader) < Protocol::SAFE_DEFAULTS {
             // A leader of 0.4.0 takes a call at any age.
             return Some((None, now + self.config().commit_timeout()));

@@ -138,6 +138,11 @@ impl Broker {
         (has_left || !reply.keep_open(Instant::now())) && !planted("forwarded-at-any-age")
     }
 
+    /// A node that sends no heartbeat for this long is about to count as lost, so that its producers move.
+    fn long_silence(&self) -> Duration {
+        self.config().election_timeout() * 3 / 4
+    }
+
     fn count_bypass(&self, reason: Bypass, bytes: usize) {
         self.env().show_path(reason.label());
         self.metrics().shared_objects().bypassed_bytes(reason).inc_by(bytes as u64);

@@ -16,7 +16,7 @@ use super::message::{self, MessageId, NOT_IDEMPOTENT};
 use super::producer::{self, PRODUCE_VERSION};
 
 /// How long the producer waits for a response, before it closes the connection and asks for the leader again.
-const PATIENCE_MS: [u64; 4] = [300, 1500, 15_000, 15_000];
+const PATIENCE_MS: [u64; 4] = [150, 400, 1000, 6000];
 
 /// Produces until `stop` is true.
 pub(crate) async fn run(
@@ -32,7 +32,11 @@ pub(crate) async fn run(
     let (mut next, mut connection) = (MessageId { lane, number: 0 }, None);
     while !stop.get() {
         if connection.is_none() {
-            connection = nodes.connect_to_leader(&to.topic, to.number).await;
+            // With outdated metadata, a client may try any node.
+            connection = match nodes.random(|it| it.random_bool(0.4)) {
+                true => nodes.connect_to_any(),
+                false => nodes.connect_to_leader(&to.topic, to.number).await,
+            };
         }
         let patience = Duration::from_millis(nodes.random(|it| *PATIENCE_MS.choose(it).expect("not empty")));
         let offset = match &connection {
@@ -44,9 +48,9 @@ pub(crate) async fn run(
             next.number += 1;
         }
         // Real clients also return to their rack with their next Metadata request.
-        connection.take_if(|_| offset.is_none() || nodes.random(|it| it.random_ratio(1, 20)));
+        connection.take_if(|_| offset.is_none() || nodes.random(|it| it.random_ratio(1, 4)));
         // The pause until the next message, or the next attempt.
-        sleep(Duration::from_millis(nodes.random(|it| it.random_range(10..150)))).await;
+        sleep(Duration::from_millis(nodes.random(|it| it.random_range(10..100)))).await;
     }
 }
 
