@@ -136,6 +136,9 @@ struct RunArgs {
     /// Run only in the cluster with this id, and never bootstrap a new one
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
+    /// Keep the cluster's id in this file, outside the data volume. While it exists, never bootstrap a new cluster
+    #[arg(long, value_name = "FILE")]
+    cluster_id_file: Option<String>,
     /// The object store for tiered storage: `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`,
     /// `gs://BUCKET/PREFIX` or `file:///FOLDER`
     #[arg(long, value_name = "URL")]
@@ -473,6 +476,7 @@ impl RunArgs {
             ("peer-advertise", self.peer_advertise),
             ("peers", self.peers),
             ("cluster-id", self.cluster_id),
+            ("cluster-id-file", self.cluster_id_file),
             ("join", self.join.then(|| "true".to_owned())),
             ("http-listen", self.http_listen),
             ("rack", self.rack),

@@ -51,8 +51,9 @@ pub enum Obstacle {
     },
     /// Another node never founds a cluster.
     #[error(
-        "node {node} was started with --join, so it founds no cluster: start a node of its cluster, or start it \
-         without --join to found a new one"
+        "node {node} was started with --join or knows its cluster's id, so it founds no cluster: start a node of \
+         its cluster. To found a new one, start it without --join and --cluster-id, and delete its \
+         --cluster-id-file"
     )]
     OnlyJoins {
         /// The other node.

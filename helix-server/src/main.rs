@@ -217,7 +217,8 @@ fn ignore_hangups() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Becomes true when the process is told to stop: by SIGTERM, or by SIGINT from a terminal.
+/// Becomes true when the process is told to stop: by SIGTERM, or by SIGINT from a terminal. Each further
+/// SIGINT sends the value again, which ends the wait for the node's turn.
 fn stop_on_signal(ends_on_hangup: bool) -> std::io::Result<watch::Receiver<bool>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -230,9 +231,15 @@ fn stop_on_signal(ends_on_hangup: bool) -> std::io::Result<watch::Receiver<bool>
             _ = interrupt.recv() => {}
             _ = hangup.recv(), if ends_on_hangup => {}
         }
-        sender.send_replace(true);
         // Receivers can read the value only while the sender exists.
-        sender.closed().await;
+        loop {
+            sender.send_replace(true);
+            tokio::select! {
+                biased;
+                () = sender.closed() => return,
+                Some(()) = interrupt.recv() => {}
+            }
+        }
     });
     Ok(receiver)
 }

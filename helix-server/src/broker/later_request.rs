@@ -10,6 +10,7 @@ use super::load::{Detail, DiskLoad};
 use super::returns::Returns;
 use crate::cluster::health::{HealthReport, Impaired};
 use crate::env::clock::Reading;
+use crate::ops::readiness::Turn;
 use crate::ops::tier_report::{StoreReport, TierReport, TierSample};
 use crate::peers::hello::Protocol;
 use crate::tier::shared::layout::Portion;
@@ -46,6 +47,8 @@ pub(super) enum LaterRequest {
     Refill(ReplicaId, Vec<GroupId>, Returns<Vec<(GroupId, u64)>>),
     /// Download a part of a shared object, for the references that follow. Needs `Level::SHARED_OBJECTS`.
     Download(Portion, Returns<Result<(), Failure>>),
+    /// Report how far the node is with its stop, and for how many milliseconds it has been ready, if it is.
+    StopTurn(Returns<(Turn, Option<u64>)>),
 }
 
 impl LaterRequest {
@@ -60,6 +63,7 @@ impl LaterRequest {
             Self::LeadersDigest(..) => Protocol::DIGESTS,
             Self::Impaired(_) | Self::Refill(..) => Protocol::LOG_DIRS,
             Self::Download(..) => Protocol::RECOVERY,
+            Self::StopTurn(_) => Protocol::SAFE_DEFAULTS,
         }
     }
 
@@ -96,6 +100,8 @@ mod tests {
         assert_eq!(bytes(|it| LaterRequest::LeadersDigest(DISK, it)), [2, 8, 9]);
         assert_eq!(bytes(LaterRequest::Impaired), [2, 9]);
         assert_eq!(bytes(|it| LaterRequest::Refill(DISK, vec![GROUP], it)), [2, 10, 9, 1, 7]);
+        assert_eq!(bytes(LaterRequest::StopTurn), [2, 12]);
+        assert_eq!(versioned::encode(&[Turn::Stays, Turn::Waits, Turn::Stops]), [1, 0, 1, 2]);
         let range = Reference { object: ObjectId([5; 16]), position: 1, length: 2 };
         let download = bytes(|it| LaterRequest::Download(Portion { range, crc32: 3, own_bytes: 4 }, it));
         assert_eq!(download, [&[2, 11][..], &[5; 16], &[1, 2, 3, 4]].concat());

@@ -29,7 +29,7 @@ use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
 use crate::env::clock::Reading;
 use crate::ids::NodeId;
-use crate::ops::readiness::ReadyClock;
+use crate::ops::readiness::{ReadyClock, STOPPING, Turn};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::stored_bytes;
 use crate::partition::table::PartitionTable;
@@ -219,6 +219,12 @@ impl LeaderRequests {
         }
     }
 
+    /// For how many milliseconds this node has been ready, or why it is not.
+    fn ready_ms(&self) -> Result<u64, String> {
+        let time = self.has_whole_clean_sections().and_then(|()| self.shared.ready.check())?;
+        Ok(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+    }
+
     async fn handle(&self, request: LeaderRequest) -> LeaderResponse {
         match request {
             LeaderRequest::TransferLeadership { group, to } => {
@@ -231,12 +237,10 @@ impl LeaderRequests {
                 let names = partition_names(&self.shared.image.load(), &groups);
                 LeaderResponse::ChangingMembers { count: groups.len(), names }
             }
-            LeaderRequest::Readiness => {
-                let ready_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-                LeaderResponse::Readiness(
-                    self.has_whole_clean_sections().and_then(|()| self.shared.ready.check()).map(ready_ms),
-                )
-            }
+            LeaderRequest::Readiness => LeaderResponse::Readiness(match self.shared.ready.turn() {
+                Turn::Stays => self.ready_ms(),
+                Turn::Waits | Turn::Stops => Err(STOPPING.to_owned()),
+            }),
             LeaderRequest::HighWatermarks(groups) => {
                 let high_watermark = |group| {
                     let view = self.shared.partitions.get(group)?;
@@ -359,6 +363,19 @@ impl LeaderRequests {
         }
     }
 
+    /// How far a node is with its stop, and for how long it has been ready, if it is. Earlier releases stop
+    /// without waiting for their turn.
+    pub(crate) async fn stop_turn(&self, node: NodeId, until: Instant) -> (Turn, Option<Duration>) {
+        if self.shared.cluster.is_older(node, Protocol::SAFE_DEFAULTS) {
+            return match self.ready_for(node, until).await {
+                Err(reason) if reason == STOPPING => (Turn::Stops, None),
+                ready_for => (Turn::Stays, ready_for.ok()),
+            };
+        }
+        let (turn, ready_ms) = self.ask(node, LaterRequest::StopTurn, until).await.unwrap_or_default();
+        (turn, ready_ms.map(Duration::from_millis))
+    }
+
     /// Handles a request of another node and sends the response.
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
         let (requests, request) = (self.clone(), request.to_vec());
@@ -411,6 +428,9 @@ impl LeaderRequests {
             LaterRequest::Stopping(disk, process, returns) => {
                 shards.tell_pairs(|| PairMessage::Stopping(disk, process));
                 returns.encode(&())
+            }
+            LaterRequest::StopTurn(returns) => {
+                returns.encode(&(self.shared.ready.turn(), self.ready_ms().ok()))
             }
             LaterRequest::LeadersDigest(disk, returns) => returns.encode(&leaders.digest_of(disk)),
             LaterRequest::Impaired(returns) => returns.encode(&cluster.health().view().own.impaired),

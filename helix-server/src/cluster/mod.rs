@@ -28,6 +28,7 @@ use crate::peers::control::ControlMessage;
 use crate::peers::downloads::Downloads;
 use crate::peers::hello::Protocol;
 use crate::peers::hello::Refusal;
+use crate::peers::other_clusters::Encounter;
 use crate::peers::{NotSent, PeerMarks, PeersHandle, RegisteredNode};
 
 /// Sends to the other nodes. In a cluster of one node it does nothing.
@@ -135,6 +136,11 @@ impl ClusterLink {
         }
         let (identity, abilities) = self.peers.as_ref()?.abilities_of(node)?;
         Some((identity.replica, abilities.levels))
+    }
+
+    /// A node of each other cluster that has just called this node, or responded in place of a peer.
+    pub(crate) fn other_clusters(&self) -> Vec<Encounter> {
+        self.peers.as_ref().map(|peers| peers.other_clusters()).unwrap_or_default()
     }
 
     /// Why a running node refuses this one, if it does.

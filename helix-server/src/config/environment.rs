@@ -16,11 +16,14 @@ pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
 const DEV: &str = "HELIX_DEV";
 /// The variable of `--config`, which [`read`] leaves to the caller.
 const CONFIG_FILE: &str = "HELIX_CONFIG";
-/// The variables of the container image, and their settings. Every other source overrides them.
-const OF_IMAGE: [(&str, &str); 3] = [
+/// The variables of the container image and of the other packages, and their settings. Every other source
+/// overrides them.
+const OF_IMAGE: [(&str, &str); 5] = [
     (IMAGE_DATA_DIR, "data-dir"),
     ("HELIX_IMAGE_LISTEN", "listen"),
     ("HELIX_IMAGE_HTTP_LISTEN", "http-listen"),
+    ("HELIX_PACKAGE_CLUSTER_ID_FILE", "cluster-id-file"),
+    ("HELIX_PACKAGE_STOP_WAIT_MS", "helix.stop.wait.ms"),
 ];
 /// The variable with the data directory of the container image.
 pub(crate) const IMAGE_DATA_DIR: &str = "HELIX_IMAGE_DATA_DIR";

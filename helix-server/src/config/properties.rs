@@ -758,6 +758,9 @@ properties! {
     /// ready, for this long without a break. A replica that loses the leadership again has to wait longer
     /// each time.
     "helix.leader.return.delay.ms" => leader_return_delay_ms: u64 = 60_000, "ms", Some(0..=86_400_000);
+    /// How long a node that is told to stop [waits for its turn](operations.md#rolling-restart) while another
+    /// node restarts. Keep it 10 s or more below the time after which the process is killed. 0 turns it off.
+    "helix.stop.wait.ms" => stop_wait_ms: u64 = 20_000, "ms", Some(0..=86_400_000);
     /// Maximum time that a write may take to commit, even if the client allows more. After that, the client
     /// doesn't know whether the write succeeded.
     "helix.commit.timeout.ms" => commit_timeout_ms: u64 = 30_000, "ms", Some(100..=600_000);

@@ -42,6 +42,8 @@ pub struct ServerConfig {
     pub peers: Vec<Peer>,
     /// Whether this node never founds a cluster: it has `--join` or `--cluster-id`, or `--peers` lacks it.
     pub only_joins: bool,
+    /// `--cluster-id-file`.
+    pub cluster_id_file: Option<PathBuf>,
     /// `--http-listen`.
     pub http_listen: HostPort,
     /// `--rack`.
@@ -166,6 +168,7 @@ pub(super) struct RawSettings {
     peer_advertise: Option<HostPort>,
     join: bool,
     cluster_id: Option<ClusterId>,
+    cluster_id_file: Option<PathBuf>,
     pub(super) peers: Option<Vec<Peer>>,
     http_listen: Option<HostPort>,
     rack: Option<String>,
@@ -290,6 +293,18 @@ pub static SETTINGS: &[Setting] = &[
         show: |config| config.cluster_id().as_ref().map(ToString::to_string),
     },
     Setting {
+        name: "cluster-id-file",
+        value_name: "FILE",
+        default: "none",
+        doc: "A file outside the data directory's volume, in which the node keeps its cluster's id. While it \
+              exists, a [blank directory](lost-disks.md#blank-volumes) bootstraps no new cluster.",
+        set: |raw, text| {
+            raw.cluster_id_file = Some(read_nonempty(text)?.into());
+            Ok(())
+        },
+        show: |config| config.cluster_id_file.as_ref().map(|path| path.display().to_string()),
+    },
+    Setting {
         name: "http-listen",
         value_name: "HOST:PORT",
         default: "127.0.0.1:9644",
@@ -410,6 +425,7 @@ impl RawSettings {
             peer_listen,
             peer_advertise: peer_advertise.filter(|_| !peers.is_empty()),
             only_joins,
+            cluster_id_file: self.cluster_id_file,
             peers,
             http_listen: self.http_listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9644)),
             rack: self.rack,

@@ -14,6 +14,7 @@ use crate::env::Env;
 use crate::ids::{ClusterId, NodeId};
 use crate::peers::control::{ControlMessage, FoundingStatus};
 use crate::peers::hello::Identity;
+use crate::peers::other_clusters::Encounter;
 use crate::peers::{PeerState, PeersHandle};
 use crate::watch;
 
@@ -162,14 +163,28 @@ impl<'a> Search<'a> {
             machine.stored(step);
             announce(self.peers, &self.peers.nodes(), machine);
         }
-        Ok(doubt)
+        let called = self.caller().filter(|_| !self.only_joins && machine.founding == Founding::Blank);
+        Ok(doubt.or(called.map(|caller| {
+            format!(
+                "{caller} calls this node, so it founds no second cluster: mount its volume. If this machine has \
+                 left that cluster, decommission node {} there, or stop that cluster",
+                machine.me.node
+            )
+        })))
+    }
+
+    /// A node that looks for this one, unless its cluster is known to lack the other nodes of `--peers`. It
+    /// counts without an invitation too: this node may refuse its connections, or be no founder of its cluster.
+    fn caller(&self) -> Option<Encounter> {
+        let mut callers = self.peers.other_clusters().into_iter();
+        callers.find(|it| self.peers.cluster_knows_listed(it.cluster) != Some(false))
     }
 
     fn may_found(&self, me: NodeId) -> bool {
         let may_be_ours = |record: &FoundedCluster| {
             record.replica_of(me).is_some() && self.peers.cluster_knows_listed(record.cluster) != Some(false)
         };
-        let is_sought = self.invitations.iter().any(may_be_ours);
+        let is_sought = self.invitations.iter().any(may_be_ours) || self.caller().is_some();
         (self.begun.elapsed() >= self.patience && !is_sought) || helix_raft::planted("founders-do-not-wait")
     }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::mpsc;
-use tracing::info;
+use tracing::{info, warn};
 
-use super::NodeError;
 use super::events::NodeEvents;
 use super::storage::Storage;
+use super::{NodeError, expected_cluster};
 use crate::config::ServerConfig;
 use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::durable::state::NodeState;
@@ -48,7 +48,11 @@ pub(super) async fn join(
     if let Some(record) = storage.state.state().founding.founded() {
         founding::check_peers(record, &configured_nodes)?;
     }
-    check_cluster_id(&parts.config, storage.state.state())?;
+    let stored = storage.state.state().founding.record().map(|record| record.cluster);
+    expected_cluster::check(&parts.config, stored)?;
+    if let Some(advice) = expected_cluster::advice_for_blank(&parts.config).filter(|_| stored.is_none()) {
+        warn!("{advice}");
+    }
     // A new cluster would give the numbers of adopted logs to its own partitions.
     let has_adopted = storage.state.state().founding.founded().is_none()
         && !storage.state.directories().assigned.is_empty();
@@ -74,6 +78,7 @@ pub(super) async fn join(
         }
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
         storage.confirm_directories(&founded)?;
+        expected_cluster::remember(&parts.config, founded.cluster);
         return Ok(Joined { storage, events, peers: None, founded });
     };
     let streams = parts.config.broker.peer_connections(parts.shards.cores());
@@ -85,19 +90,22 @@ pub(super) async fn join(
         streams,
     )?);
     let mut search = founding::Search::new(&peers, &configured_nodes);
-    search.only_joins = parts.config.only_joins || has_adopted;
+    search.only_joins =
+        parts.config.only_joins || has_adopted || expected_cluster::forbids_founding(&parts.config);
     search.wanted = parts.config.cluster_id().or(storage.unconfirmed.cluster());
     search.obstacle = parts.obstacle.clone();
     search.patience = FOUNDING_PATIENCE;
     let founded = search.run(&parts.env, &mut storage.state, &mut founding_events).await?;
     storage.confirm_directories(&founded)?;
+    expected_cluster::remember(&parts.config, founded.cluster);
     peers.join(&founded);
     Ok(Joined { storage, events, peers: Some(peers), founded: Arc::new(founded) })
 }
 
 /// What a node waits for that has heard of no cluster.
 pub(super) fn awaited(config: &ServerConfig) -> String {
-    let mut text = match config.peer_advertise.as_ref().filter(|_| config.only_joins) {
+    let only_joins = config.only_joins || expected_cluster::forbids_founding(config);
+    let mut text = match config.peer_advertise.as_ref().filter(|_| only_joins) {
         Some(own) => format!(
             "waiting for a member of the cluster to invite it: this node founds none. They must reach it at the \
              address {own}"
@@ -107,21 +115,10 @@ pub(super) fn awaited(config: &ServerConfig) -> String {
     if config.refuses_new_nodes() {
         text += ". Without helix.peer.security=tls, a node must be at the address that their --peers names";
     }
+    if let Some(advice) = expected_cluster::advice_for_blank(config) {
+        text += &format!(". If that lasts: {advice}");
+    }
     text
-}
-
-fn check_cluster_id(config: &ServerConfig, state: &NodeState) -> Result<(), NodeError> {
-    let Some(wanted) = config.cluster_id() else { return Ok(()) };
-    let problem = match state.founding.record() {
-        Some(record) if record.cluster != wanted => {
-            format!("belongs to cluster {}: check both", record.cluster)
-        }
-        None if config.peers.is_empty() => {
-            "is blank: mount its disk, or name the cluster's nodes with --peers".to_owned()
-        }
-        _ => return Ok(()),
-    };
-    Err(NodeError::Fatal(format!("--cluster-id is {wanted}, but the data directory {problem}")))
 }
 
 fn peer_options(

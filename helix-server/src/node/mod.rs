@@ -20,6 +20,7 @@ mod disk;
 mod engine;
 mod erasure;
 mod events;
+mod expected_cluster;
 pub mod force_election;
 mod force_repair;
 mod foreign_peers;
@@ -82,7 +83,7 @@ use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
 use crate::ops::metrics::Metrics;
-use crate::ops::readiness::{Readiness, ReadinessCheck};
+use crate::ops::readiness::{Readiness, ReadinessCheck, STOPPING, Turn};
 use crate::ops::recovery_plan::REMOVED_DIRECTORY_ADVICE;
 use crate::security::listener::{Security, SecurityError};
 use crate::shard::Shards;
@@ -167,6 +168,7 @@ async fn run_node(
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
+    own_directory::check_cluster(&parts.config)?;
     let storage = storage::open(&parts)?;
     if storage.is_removed()? && !helix_raft::planted("removal-is-forgotten") {
         warn!(
@@ -367,7 +369,7 @@ fn serve_health(
             Phase::Registering => {
                 reasons.push(obstacle.get().unwrap_or_else(|| "registering with the cluster".to_owned()));
             }
-            Phase::Stopping => reasons.push("stopping".to_owned()),
+            Phase::Stopping => reasons.push(STOPPING.to_owned()),
             // A full node can't catch up, but it serves reads, and the deletions that free its disk.
             Phase::Serving if fitness_of(&health.view().own.findings) == Fitness::Full => {}
             Phase::Serving => reasons.extend(catching_up::reason(lagging.get())),
@@ -427,8 +429,20 @@ fn watch_conditions(parts: &Parts) -> impl Fn() -> Vec<Finding> + use<> {
 }
 
 /// Waits for a reason to stop serving.
-async fn until_the_end(parts: &Parts, stop: &mut watch::Receiver<bool>) -> Result<(), NodeError> {
+async fn until_the_end(
+    parts: &Parts,
+    broker: &Broker,
+    stop: &mut watch::Receiver<bool>,
+) -> Result<(), NodeError> {
     let mut has_left = parts.has_left.subscribe();
+    let own_turn = async {
+        let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
+        tokio::select! {
+            biased;
+            () = parts.can_stop.wait_for_turn(broker, &parts.ready) => {}
+            _told_again = stop.changed() => {}
+        }
+    };
     tokio::select! {
         biased;
         reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),
@@ -437,7 +451,7 @@ async fn until_the_end(parts: &Parts, stop: &mut watch::Receiver<bool>) -> Resul
             info!("this node has left the cluster, and stops");
             Ok(())
         }
-        _ = stop.wait_for(|stop| *stop) => Ok(()),
+        () = own_turn => Ok(()),
     }
 }
 
@@ -492,7 +506,7 @@ async fn serve(
         let upkeep = upkeep::start(parts, &engine, &services, registration, progress.lagging);
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
-        let outcome = until_the_end(parts, stop).await;
+        let outcome = until_the_end(parts, &services.broker, stop).await;
         begin_shutdown(parts, phase);
         upkeep.iter().for_each(Task::abort);
         services.broker.stop_sharing();
@@ -536,6 +550,7 @@ async fn serve(
 /// Makes the node unready, and lets its essential jobs return.
 fn begin_shutdown(parts: &Parts, phase: &watch::Sender<Phase>) {
     phase.send_replace(Phase::Stopping);
+    parts.ready.set_turn(Turn::Stops);
     parts.supervisor.require_essential_jobs(false);
 }
 

@@ -5,9 +5,9 @@ use std::{fs, io};
 
 use thiserror::Error;
 
-use super::NodeError;
 use super::secondary_dirs::Survey;
 use super::storage::OpenStorageError;
+use super::{NodeError, expected_cluster};
 use crate::config::ServerConfig;
 use crate::config::{jaas_users, kafka_volume};
 use crate::durable::directory_match::Offline;
@@ -104,6 +104,17 @@ pub(super) fn note_first_start(config: &ServerConfig) -> io::Result<()> {
     Ok(())
 }
 
+/// Refuses a directory that is not that of the node's cluster, before a start writes into an empty mount point.
+pub(super) fn check_cluster(config: &ServerConfig) -> Result<(), NodeError> {
+    let stored = match fs::read(config.data_dir.join(STATE_FILE)).map(|it| NodeState::decode(&it)) {
+        Ok(Ok(state)) => state.founding.record().map(|record| record.cluster),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        // Opening the directory reports a state that can't be read.
+        _ => return Ok(()),
+    };
+    expected_cluster::check(config, stored)
+}
+
 /// Checks, without changing anything, that the node would accept its data directory. One that this user can't
 /// read passes.
 ///
@@ -116,6 +127,7 @@ pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
     {
         return Err(OpenStorageError::Io { what: super::storage::LOG_DIRS, source }.into());
     }
+    check_cluster(config)?;
     let Ok(stored) = fs::read(config.data_dir.join(STATE_FILE)) else { return Ok(()) };
     let state = own_state(&stored, config).map_err(OpenStorageError::from)?;
     check_complete(&config.data_dir)?;

@@ -49,6 +49,9 @@ pub enum NodeError {
     /// `--peers` does not match the stored cluster.
     #[error(transparent)]
     Conflict(#[from] crate::founding::PeersConflict),
+    /// The data directory is not that of the node's cluster.
+    #[error("{0}")]
+    UnexpectedDirectory(String),
     /// The connections to other nodes can't be started.
     #[error(transparent)]
     Peers(#[from] crate::peers::StartPeersError),

@@ -56,13 +56,14 @@ pub(crate) enum Condition {
     StoreNotOwned,
     StoreBypassed,
     JobPanicked,
+    OtherCluster,
     Demoted,
     Recovered,
     Unknown,
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -79,6 +80,7 @@ impl Condition {
         Self::StoreNotOwned,
         Self::StoreBypassed,
         Self::JobPanicked,
+        Self::OtherCluster,
         Self::Demoted,
         Self::Recovered,
         Self::Unknown,
@@ -111,6 +113,7 @@ impl Condition {
             Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
             Self::StoreBypassed => ("store_bypassed", Fitness::Fit, "sends records to other racks directly"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
+            Self::OtherCluster => ("other_cluster", Fitness::Fit, "is in contact with another cluster"),
             Self::Demoted => ("demoted", Fitness::Demoted, "is demoted"),
             Self::Recovered => ("recovered", Fitness::Recovered, "gets no leaderships back yet"),
             Self::Unknown => ("unknown", Fitness::Fit, "is in an unknown condition"),
@@ -128,7 +131,11 @@ impl Condition {
             is_fault: fitness.is_sick()
                 || matches!(
                     self,
-                    Self::RecordsDamaged | Self::LoneReplicaWaits | Self::LogDirOffline | Self::LogDirFull
+                    Self::RecordsDamaged
+                        | Self::OtherCluster
+                        | Self::LoneReplicaWaits
+                        | Self::LogDirOffline
+                        | Self::LogDirFull
                 ),
         }
     }

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// Time between two checks of [`ReadyClock::run`].
@@ -36,6 +37,21 @@ impl Readiness {
     }
 }
 
+/// The reason why a node is not ready while it shuts down. Nodes of earlier releases give it too.
+pub(crate) const STOPPING: &str = "stopping";
+
+/// How far a node is with its stop. Other nodes ask for it, so variants are only appended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Turn {
+    /// The node was not told to stop.
+    #[default]
+    Stays,
+    /// The node was told to stop, and serves until it is its turn.
+    Waits,
+    /// The node has taken its turn.
+    Stops,
+}
+
 /// Checks whether clients should use the node. It must not wait.
 pub type ReadinessCheck = dyn Fn() -> Readiness + Send + Sync;
 
@@ -44,6 +60,7 @@ pub type ReadinessCheck = dyn Fn() -> Readiness + Send + Sync;
 pub struct ReadyClock {
     readiness: OnceLock<Arc<ReadinessCheck>>,
     since: Mutex<Option<Instant>>,
+    turn: Mutex<Turn>,
 }
 
 impl fmt::Debug for ReadyClock {
@@ -74,6 +91,14 @@ impl ReadyClock {
             }
             None => Ok(since.get_or_insert_with(Instant::now).elapsed()),
         }
+    }
+
+    pub(crate) fn turn(&self) -> Turn {
+        *self.turn.lock()
+    }
+
+    pub(crate) fn set_turn(&self, turn: Turn) {
+        *self.turn.lock() = turn;
     }
 
     /// Checks the node regularly, so that no longer break is missed.

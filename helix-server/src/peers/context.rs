@@ -23,6 +23,7 @@ use super::hello::{Hello, Identity, Introduction, Known, Lane, Refusal, admit, a
 use super::link::{Flow, Link};
 use super::log_limits::PeerLogLimits;
 use super::options::{PeerLimits, RegisteredNode};
+use super::other_clusters::{Encounter, OtherClusters};
 use super::queue::Outgoing;
 use super::roster::Roster;
 use crate::durable::founded::FoundedCluster;
@@ -73,6 +74,7 @@ pub(super) struct PeerContext {
     pub(super) address: Option<String>,
     pub(super) refuses_new_nodes: bool,
     pub(super) acquaintances: Mutex<Acquaintances>,
+    other_clusters: Mutex<OtherClusters>,
     pub(super) downloads: Arc<Mutex<Downloads>>,
     /// Whether the roster has the nodes of the metadata, and not only those of `--peers`.
     has_metadata: AtomicBool,
@@ -108,6 +110,7 @@ impl PeerContext {
             level: AtomicU16::new(Level::FIRST.0),
             log_limits: PeerLogLimits::default(),
             acquaintances: Mutex::default(),
+            other_clusters: Mutex::default(),
             downloads: Arc::default(),
             has_metadata: AtomicBool::new(false),
             tls: None,
@@ -241,8 +244,19 @@ impl PeerContext {
             && self.started.elapsed() > USUAL_REGISTRATION
     }
 
+    pub(super) fn note_encounter(&self, encounter: Encounter) {
+        self.other_clusters.lock().note(encounter, self.now_ms());
+    }
+
+    pub(super) fn other_clusters(&self) -> Vec<Encounter> {
+        self.other_clusters.lock().recent(self.me().cluster, self.now_ms())
+    }
+
     pub(super) fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
         let (me, from) = (self.me(), &hello.from);
+        if let Some(cluster) = from.cluster.filter(|_| hello.to == me.node && from.cluster != me.cluster) {
+            self.note_encounter(Encounter { cluster, node: from.node, address: hello.address.clone() });
+        }
         let welcome = match self.roster.link_to(from.node) {
             _ if self.roster.is_removed(from.replica) && !planted("removed-node-returns") => {
                 Err(Refusal::Removed { node: from.node })

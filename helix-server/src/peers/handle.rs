@@ -23,6 +23,7 @@ use super::heartbeats::HeartbeatService;
 use super::hello::{Abilities, Identity, Lane, Protocol, Refusal};
 use super::marks::PeerMarks;
 use super::options::{PeersOptions, RegisteredNode, StartPeersError};
+use super::other_clusters::Encounter;
 use super::queue::{NotSent, Outgoing, Part, payload_bytes};
 use super::roster::Roster;
 use super::status::PeerStatus;
@@ -173,6 +174,11 @@ impl PeersHandle {
     /// `None` if no member has told.
     pub(crate) fn cluster_knows_listed(&self, cluster: crate::ids::ClusterId) -> Option<bool> {
         self.context.acquaintances.lock().knows_listed(cluster)
+    }
+
+    /// A node of each other cluster that has just called this node, or responded in place of a peer.
+    pub(crate) fn other_clusters(&self) -> Vec<Encounter> {
+        self.context.other_clusters()
     }
 
     /// Sets the cluster of this node. Only then are the disks of the members known, and heartbeats and other

@@ -26,6 +26,7 @@ use super::hello::{
     Protocol, Refusal, decode_answer, encode_stream_hello,
 };
 use super::options::PeerLimits;
+use super::other_clusters::Encounter;
 use super::queue::{NotSent, Outgoing, Part, SendQueue, payload_bytes};
 use super::reader::{PeerFrameReader, ReadFrameError};
 use super::status::{LaneStatus, PeerStatus};
@@ -470,6 +471,10 @@ async fn keep_connected(
             Err(error) => {
                 if lane == Lane::Control && matches!(error, ConnectError::Refused) {
                     context.heartbeats.refused(&context, link.node);
+                }
+                if let PeerState::Rejected(Refusal::WrongCluster { theirs, .. }) = error.state() {
+                    let address = Some(link.address());
+                    context.note_encounter(Encounter { cluster: theirs, node: link.node, address });
                 }
                 failure_log.report(&link, lane, &error);
                 context.forget_if_stray(&link);

@@ -36,6 +36,7 @@ mod log_limits;
 mod look_up;
 mod marks;
 mod options;
+pub(crate) mod other_clusters;
 pub(crate) mod packing;
 mod queue;
 mod reader;

@@ -360,7 +360,11 @@ impl Faults {
             }
             Fault::Restart => {
                 world.machines[place].ask_to_stop();
-                // `reap` restarts it.
+                if self.random.random_bool(0.3) {
+                    let other = self.other(world, place);
+                    world.machines[other].ask_to_stop();
+                }
+                // `reap` restarts them.
             }
             Fault::Pause => {
                 world.machines[place].pause();

@@ -29,6 +29,7 @@ mod sick_pairs;
 mod steering;
 mod stores;
 mod tiering;
+mod turns;
 mod via_store;
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Decides whether a peer may lead (`lead.rs`), counts for a group (`count.rs`), or may continue alone
-//! (`alone.rs`), and what the stop of this node would do (`stop.rs`). Pure.
+//! (`alone.rs`), what the stop of this node would do (`stop.rs`), and when it may stop (`turn.rs`). Pure.
 //!
 //! A shard takes one snapshot of its peers at each tick, so all decisions of a tick have the same facts.
 
@@ -9,6 +9,7 @@ mod lead;
 pub(crate) mod stop;
 #[cfg(test)]
 mod tests;
+pub(crate) mod turn;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -4,14 +4,16 @@
 //! moment ago. So it asks them before it counts them.
 
 mod groups;
+mod turn;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use helix_raft::ReplicaId;
 use helix_raft::{GroupId, Membership};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::Services;
@@ -24,7 +26,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::levels::metadata_replicas;
 use crate::durable::founded::FoundedCluster;
 
-use crate::ops::readiness::Readiness;
+use crate::ops::readiness::{Readiness, ReadyClock};
 use crate::peers::hello::Identity;
 use groups::Groups;
 
@@ -35,11 +37,20 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAST_READY_TIME: Duration = Duration::from_secs(2);
 /// A node whose disk has stalled for this long gives its groups nothing, whatever the others do.
 const USELESS_AFTER_MS: u64 = 30_000;
+/// A stop that follows a positive answer within this time relies on the nodes that the answer has counted.
+const PROMISE_LASTS: Duration = Duration::from_secs(5);
 
 /// Answers the question once the node belongs to a cluster.
 #[derive(Clone, Default)]
 pub(super) struct CanStop {
     member: Arc<OnceLock<Member>>,
+    promise: Arc<Mutex<Option<Promise>>>,
+}
+
+/// The last positive answer.
+struct Promise {
+    at: Instant,
+    counted: BTreeSet<ReplicaId>,
 }
 
 struct Member {
@@ -56,6 +67,12 @@ impl CanStop {
         let member = Member { me, founded, services: Arc::downgrade(services) };
         // A node joins only once.
         let _set = self.member.set(member);
+    }
+
+    /// Returns when this node, which was told to stop, has its turn or has waited long enough.
+    pub(super) async fn wait_for_turn(&self, broker: &Broker, own: &ReadyClock) {
+        let promise = self.promise.lock().take().filter(|it| it.at.elapsed() < PROMISE_LASTS);
+        turn::wait(broker, own, promise.map(|it| it.counted).unwrap_or_default()).await;
     }
 
     /// Whether the node can be stopped, and which groups would be unavailable meanwhile.
@@ -98,12 +115,11 @@ impl CanStop {
         let peers = PeerSnapshot::new(member.me.replica, broker.health().view(), Reach::default());
         let (ready, absent) = ask_others(&broker, &image, &peers).await;
         let nodes = Nodes { me: member.me.replica, ready: ready.into_iter().collect() };
-        let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
-        let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
-        let members =
-            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect();
+        let members = changing_members(&broker, &image).await;
         let mut readiness = member.judge(&broker, &image, &peers, &nodes, &members);
-        if !readiness.is_ready() {
+        if readiness.is_ready() {
+            *self.promise.lock() = Some(Promise { at: Instant::now(), counted: nodes.ready });
+        } else {
             readiness.reasons.extend(absent);
         }
         readiness
@@ -178,6 +194,13 @@ impl Member {
             warnings: warnings.into_iter().flatten().collect(),
         }
     }
+}
+
+/// The configurations of this node's groups whose voters may not be their targets.
+async fn changing_members(broker: &Broker, image: &ClusterImage) -> HashMap<GroupId, Membership> {
+    let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
+    let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
+    standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect()
 }
 
 /// The disks of the other nodes that are ready, and why the rest is not.

@@ -137,6 +137,19 @@ pub(super) fn of_lone_replicas(broker: &Broker) -> Option<Finding> {
     (!waiting.is_empty()).then(|| Condition::LoneReplicaWaits.found(broker.node(), advice))
 }
 
+/// Clients may be using two clusters under one name, for example after blank volumes have founded a second one.
+pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {
+    let others = Vec::from_iter(broker.parts.cluster.other_clusters().iter().map(ToString::to_string));
+    let advice = format!(
+        "It belongs to cluster {}, but has met {}. If volumes were blank or not mounted, stop the nodes that \
+         have founded a cluster on them, and mount the volumes. Otherwise correct --peers, or decommission the \
+         node in the cluster that it has left.",
+        broker.cluster_id(),
+        others.join(" and ")
+    );
+    (!others.is_empty()).then(|| Condition::OtherCluster.found(broker.node(), advice))
+}
+
 fn list(broker: &Broker, groups: &[GroupId]) -> String {
     let mut names = partition_names(&broker.image(), groups);
     let unnamed = groups.len() - names.len();

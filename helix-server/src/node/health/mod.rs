@@ -183,6 +183,7 @@ impl Checker {
         found.extend(broker.env().clock().fault().map(|fault| findings::of_clock(node, fault)));
         found.extend(findings::of_lost_ends(broker).or_else(|| findings::of_damage(broker)));
         found.extend(findings::of_lone_replicas(broker));
+        found.extend(findings::of_other_clusters(broker));
         let fitness = fitness_of(&found);
         let is_worse = fitness.is_sick()
             && others.iter().any(|it| it.can_take_over && fitness_of(&it.findings) < fitness);

@@ -115,6 +115,29 @@ fn an_older_copy_is_refused_after_any_restarts() {
 }
 
 #[test]
+fn both_clusters_name_the_other_after_blank_founders_have_missed_a_later_node() {
+    block_on(async {
+        let mut world = start(Plan { spares: 1, ..calm_plan(3, 0) }).await;
+        world.machines[3].is_spare = false;
+        assert!(starts(&mut world, 3).await);
+        world.machines[3].pause();
+        world.machines[..3].iter_mut().for_each(|machine| machine.lose_disk(false));
+        world.machines[..3].iter_mut().for_each(|machine| machine.start());
+        settle().await;
+        let cluster =
+            |place: usize| world.machines[place].state().unwrap().founding.founded().unwrap().cluster;
+        let (new, old) = (cluster(0).to_string(), cluster(3).to_string());
+        assert_ne!(new, old);
+        assert!(!world.machines[0].warns_of(&old));
+        world.machines[3].resume();
+        settle().await;
+        assert!(world.machines[0].warns_of(&old) && world.machines[3].warns_of(&new));
+        world.machines[3].kill_process();
+        assert!(soon(|| !world.machines[0].warns_of(&old)).await);
+    });
+}
+
+#[test]
 fn blank_founders_join_the_cluster_of_a_later_node() {
     block_on(async {
         let mut world = start(Plan { spares: 1, ..calm_plan(3, 0) }).await;
