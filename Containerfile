@@ -16,7 +16,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --user-group --no-create-home helix \
     && install -d -o helix -g helix /data /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data \
-        /tmp/kraft-combined-logs /tmp/kafka-logs
+        /tmp/kraft-combined-logs /tmp/kafka-logs \
+    && install -d -o helix -g helix /id
 COPY --from=build /out/bin/helix-server /usr/local/bin/
 COPY --from=build /out/share/doc/helix-server/copyright /out/share/doc/helix-server/libraries.gz /usr/share/doc/helix-server/
 RUN ln -s helix-server /usr/local/bin/helix

@@ -1,5 +1,5 @@
 # A cluster of three nodes: kubectl apply -f kubernetes.yml
-# Needs Kubernetes 1.28 or newer. Set the name of your image, and the size of the disks, before you apply it.
+# Needs Kubernetes 1.28 or newer. Set the name of your image in both places, and the size of the disks, before you apply it.
 # Read scaling.md before you change the number of replicas.
 
 # Where clients connect first. The nodes then tell them their own addresses.
@@ -53,7 +53,8 @@ spec:
     metadata:
       labels: {app: helix}
     spec:
-      terminationGracePeriodSeconds: 300
+      # Four minutes for the preStop hook, four for the node's turn, and one for the stop.
+      terminationGracePeriodSeconds: 540
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -89,10 +90,11 @@ spec:
             # The founders. Further pods join through them, so the list stays as it is.
             - name: HELIX_PEERS
               value: "0@helix-0.helix-nodes:19092,1@helix-1.helix-nodes:19092,2@helix-2.helix-nodes:19092"
-            # Once this ConfigMap exists, pods with blank volumes never found a second cluster.
-            - name: HELIX_JOIN
+            # Once this ConfigMap exists, blank volumes found no second cluster. To found one, delete it and the pods.
+            - name: HELIX_CLUSTER_ID
               valueFrom:
-                configMapKeyRef: {name: helix-founded, key: join, optional: true}
+                configMapKeyRef: {name: helix-cluster-id, key: id, optional: true}
+            - {name: HELIX_STOP_WAIT_MS, value: "240000"}
             - {name: HELIX_DEFAULT_REPLICATION_FACTOR, value: "3"}
           ports:
             - {name: kafka, containerPort: 9092}
@@ -138,3 +140,76 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+---
+# The rest keeps the cluster's id outside the volumes, in the ConfigMap helix-cluster-id.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: helix-cluster-id
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: helix-cluster-id
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [helix-cluster-id], verbs: [get, create, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: helix-cluster-id
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: helix-cluster-id}
+subjects:
+  - {kind: ServiceAccount, name: helix-cluster-id}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: helix-cluster-id
+spec:
+  selector:
+    matchLabels: {app: helix-cluster-id}
+  template:
+    metadata:
+      labels: {app: helix-cluster-id}
+    spec:
+      serviceAccountName: helix-cluster-id
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: cluster-id
+          image: helix
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -c
+            - |
+              trap exit TERM
+              account=/var/run/secrets/kubernetes.io/serviceaccount name=helix-cluster-id
+              url=https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(cat $account/namespace)/configmaps/$name
+              api() { curl -sS --noproxy '*' -m 20 -o /dev/null --cacert $account/ca.crt --oauth2-bearer "$(cat $account/token)" "$@"; }
+              while :; do
+                status=$(api -w '%{http_code}' "$url")
+                if [ "$status" = 404 ]; then
+                  id=$(helix-server cluster | sed -nE '1s/^cluster ([A-Za-z0-9_-]{22}),.*/\1/p')
+                  [ -n "$id" ] && api -f -X PATCH -H 'Content-Type: application/apply-patch+yaml' "$url?fieldManager=helix" \
+                    -d "{apiVersion: v1, kind: ConfigMap, metadata: {name: $name}, data: {id: '$id'}}" &&
+                    echo "The ConfigMap $name now names cluster $id."
+                elif [ "$status" != 200 ]; then
+                  echo "Can't read the ConfigMap $name (status $status): let this pod reach the Kubernetes API."
+                fi
+                sleep 10 & wait
+              done
+          env:
+            - {name: HELIX_BOOTSTRAP, value: "helix:9092"}
+          resources:
+            requests: {cpu: 5m, memory: 32Mi}
+            limits: {memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}

@@ -19,6 +19,8 @@ x-environment: &environment
   HELIX_LISTENERS: CONTAINERS://0.0.0.0:29092,HOST://0.0.0.0:9092
   HELIX_LISTENER_SECURITY_PROTOCOL_MAP: CONTAINERS:PLAINTEXT,HOST:PLAINTEXT
   HELIX_REGISTRY_LISTEN: 0.0.0.0:8081
+  # While this file exists, blank data volumes found no new cluster. `down --volumes` deletes both.
+  HELIX_CLUSTER_ID_FILE: /id/cluster-id
   # For commands within a container.
   HELIX_BOOTSTRAP: 127.0.0.1:29092
 
@@ -30,7 +32,7 @@ services:
       HELIX_NODE_ID: 1
       HELIX_ADVERTISED_LISTENERS: CONTAINERS://helix-1:29092,HOST://127.0.0.1:9091
     ports: ["127.0.0.1:9091:9092", "127.0.0.1:8081:8081", "127.0.0.1:9641:9644"]
-    volumes: ["data-1:/data"]
+    volumes: ["data-1:/data", "id-1:/id"]
   helix-2:
     <<: *node
     environment:
@@ -38,7 +40,7 @@ services:
       HELIX_NODE_ID: 2
       HELIX_ADVERTISED_LISTENERS: CONTAINERS://helix-2:29092,HOST://127.0.0.1:9092
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:8082:8081", "127.0.0.1:9642:9644"]
-    volumes: ["data-2:/data"]
+    volumes: ["data-2:/data", "id-2:/id"]
   helix-3:
     <<: *node
     environment:
@@ -46,9 +48,12 @@ services:
       HELIX_NODE_ID: 3
       HELIX_ADVERTISED_LISTENERS: CONTAINERS://helix-3:29092,HOST://127.0.0.1:9093
     ports: ["127.0.0.1:9093:9092", "127.0.0.1:8083:8081", "127.0.0.1:9643:9644"]
-    volumes: ["data-3:/data"]
+    volumes: ["data-3:/data", "id-3:/id"]
 
 volumes:
   data-1:
   data-2:
   data-3:
+  id-1:
+  id-2:
+  id-3:

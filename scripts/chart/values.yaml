@@ -21,6 +21,10 @@ storage:
   size: 20Gi
   className: ""
 
+# A small pod keeps the cluster's id in the ConfigMap NAME-cluster-id, so that blank volumes found no second cluster.
+# It gets its own ServiceAccount and a Role for that ConfigMap. `cluster-id` below `config` replaces it.
+keepClusterId: true
+
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}

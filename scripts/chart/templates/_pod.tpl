@@ -1,4 +1,4 @@
-{{/* What the nodes and the backup have in common. */}}
+{{/* What all pods have in common. */}}
 
 {{/* A dependency has the same default: with another one, existing releases would leave their volumes. */}}
 {{- define "helix.name" -}}
@@ -8,6 +8,11 @@
 {{/* What --set needs before the values of this chart: nothing, or "ALIAS." in a dependency. */}}
 {{- define "helix.prefix" -}}
 {{ range dir .Template.BasePath | splitList "/charts/" | rest }}{{ . }}.{{ end }}
+{{- end }}
+
+{{/* Whether the chart keeps the cluster's id. Values reused from an earlier chart lack the key. */}}
+{{- define "helix.keepsId" -}}
+{{ if and (ne (toString .Values.keepClusterId) "false") (not (hasKey (.Values.config | default dict) "cluster-id")) }}true{{ end }}
 {{- end }}
 
 {{- define "helix.domain" -}}

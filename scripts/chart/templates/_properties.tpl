@@ -109,6 +109,7 @@ sasl.username={{ .Values.logins.admin }}
 {{- define "helix.newSettings" -}}
 {{ include "helix.given" (dict "properties" (include "helix.serverProperties" .) "env" .Values.extraEnv) }}
 {{- if .Values.racksFromZones }}HELIX_RACK {{ end }}
+{{- if include "helix.keepsId" . }}HELIX_CLUSTER_ID {{ end }}
 {{- if .Values.backup.url }}backup.url{{ end }}
 {{- end }}
 

@@ -13,7 +13,7 @@
 {{- /* Another spelling is no replacement: the dropped one may have overridden it. */}}
 {{- range include "helix.oldSettings" . | splitList " " }}
   {{- if and (regexMatch $protective (include "helix.canonical" .)) (not (has . $new)) }}
-    {{- $lost = append $lost (get (dict "HELIX_RACK" "its racks" "helix.remote.store" "remoteStore.url") . | default .) }}
+    {{- $lost = append $lost (get (dict "HELIX_RACK" "its racks" "HELIX_CLUSTER_ID" "keepClusterId" "helix.remote.store" "remoteStore.url") . | default .) }}
   {{- end }}
 {{- end }}
 

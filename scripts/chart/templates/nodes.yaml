@@ -24,7 +24,8 @@ spec:
       annotations: {{- merge dict $files (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "helix.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 300
+      # Four minutes for the preStop hook, four for the node's turn, and one for the stop.
+      terminationGracePeriodSeconds: 540
       {{- if .Values.affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
@@ -59,6 +60,11 @@ spec:
               # Kubernetes can't add numbers in a variable.
               HELIX_ADVERTISED_LISTENERS=${HELIX_ADVERTISED_LISTENERS%:*}:$(({{ int .Values.external.firstNodePort }} + HELIX_NODE_ID))
               {{- end }}
+              {{- if include "helix.keepsId" . }}
+              [ -z "$HELIX_CLUSTER_ID" ] || echo "This node runs only in cluster $HELIX_CLUSTER_ID. To found a new, empty cluster on blank volumes instead:
+                kubectl delete -n {{ .Release.Namespace }} configmap {{ $name }}-cluster-id
+                kubectl delete -n {{ .Release.Namespace }} pod --now -l app.kubernetes.io/instance={{ $name }},app.kubernetes.io/component=node" >&2
+              {{- end }}
               exec helix-server
           # Unlike arguments, these also reach `check` and `doctor` in the pod.
           env:
@@ -69,6 +75,14 @@ spec:
             - name: HELIX_PEERS
               valueFrom:
                 configMapKeyRef: {name: {{ quote $name }}, key: peers}
+            {{- if include "helix.keepsId" . }}
+            # With it, blank volumes found no second cluster. See cluster-id.yaml.
+            - name: HELIX_CLUSTER_ID
+              valueFrom:
+                configMapKeyRef: {name: {{ $name }}-cluster-id, key: id, optional: true}
+            {{- end }}
+            # Of two pods that pass the preStop hook together, one waits until the other is back.
+            - {name: HELIX_PACKAGE_STOP_WAIT_MS, value: "240000"}
             - name: HOST_IP
               valueFrom:
                 fieldRef: {fieldPath: status.hostIP}

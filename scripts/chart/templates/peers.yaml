@@ -13,5 +13,5 @@ metadata:
 data:
   prefix: {{ include "helix.prefix" . | quote }}
   settings: {{ include "helix.newSettings" . | quote }}
-  # Nodes found a cluster only if all of this list are blank, so lost volumes never lead to a second one.
+  # Nodes found a cluster only if all of this list are blank, and none knows a cluster's id.
   peers: {{ join "," $peers | quote }}

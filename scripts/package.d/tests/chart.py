@@ -58,9 +58,17 @@ def await_nodes(name, count):
     return nodes
 
 
+def await_id(name):
+    """Returns the id of the running cluster, once the ConfigMap has it."""
+    give_name(PODS[f"{name}-0"].container.address, f"{name}.default.svc")
+    cluster = json.loads(in_pod(f"{name}-0", "cluster --json"))["cluster_id"]
+    until(f"the id of {name} is kept", lambda: api(f"configmaps/{name}-cluster-id")["data"]["id"] == cluster)
+    return cluster
+
+
 def create_prerequisites():
     nodes = "DNS:*.helix-nodes.default.svc,DNS:*.single-nodes.default.svc"
-    certificate("tls", f"{nodes},DNS:helix.default.svc")
+    certificate("tls", f"{nodes},DNS:helix.default.svc,DNS:single.default.svc")
     certificate("peer", nodes)
     certificate("outside", f"IP:{HOST}")
     run("kubectl create secret tls outside --cert=outside/tls.crt --key=outside/tls.key")
@@ -190,7 +198,7 @@ def dropped_values():
 def earlier_values():
     """--reuse-values also reuses the defaults of the earlier chart, which lack newer keys."""
     defaults = shutil.copytree(ROOT / "scripts/chart", WORK / "earlier") / "values.yaml"
-    newer = r"fullnameOverride|acceptDataRisk|tlsSecret|alsoPlaintext|priorityClassName|volumes|extra\w+"
+    newer = r"fullnameOverride|keepClusterId|acceptDataRisk|tlsSecret|alsoPlaintext|priorityClassName|volumes|extra\w+"
     defaults.write_text(re.sub(rf"(?m)^ *({newer}):.*", "", defaults.read_text()))
     run("helm install -n idle earlier ./earlier --set image.repository=helix")
     run(f"helm upgrade -n idle earlier '{ROOT}/scripts/chart' --reuse-values")
@@ -269,7 +277,7 @@ def shrink():
 def secured_cluster():
     run(upgrade("helix", EVERYTHING))
     assert [it["rack"] for it in await_nodes("helix", 3)] == ["a", "b", "c"]
-    give_name(PODS["helix-0"].container.address, "helix.default.svc")
+    await_id("helix")
     open_node_ports(range(3))
     assert (
         run("curl -fsS --cacert tls/ca.crt -u admin:secret https://helix.default.svc:8081/subjects") == "[]"
@@ -358,6 +366,43 @@ def slips():
     assert "data-single-1 is of a larger cluster" in refusal(upgrade("single", "nodes=1"))
 
 
+def stopping_together():
+    """Applies the rendered chart, as Argo CD does, and deletes two pods at once."""
+    run("kubectl apply -f -", run(f"helm template plain {CHART}"))
+    await_nodes("plain", 3)
+    in_pod("plain-0", "topics create numbers")
+    pods = [PODS[f"plain-{it}"] for it in (1, 2)]
+    for pod in pods:
+        assert pod.passes(pod.wanted["lifecycle"]["preStop"])
+    processes = [it.container.process for it in pods]
+    for process in processes:
+        process.terminate()
+    until("the second node waits", lambda: "waiting for node 1 to be back" in pods[1].container.log())
+    in_pod("plain-0", "produce numbers", "1")
+    assert [it.wait(DEADLINE_S) for it in processes] == [0, 0]
+    until("all nodes are back", lambda: in_pod("plain-0", "cluster health"))
+
+
+def blank_volumes():
+    """Goes on with the rendered chart."""
+    first, pods = await_id("plain"), [f"plain-{it}" for it in range(3)]
+    run("kubectl delete statefulset plain --cascade=orphan")
+    run(["kubectl", "delete", "pod", "--now", *pods])
+    for pod in pods:
+        shutil.rmtree(WORK / f"data-{pod}")
+        del PODS[pod]
+    run("kubectl apply -f -", run(f"helm template plain {CHART}"))
+    until(
+        "the blank nodes only join",
+        lambda: all(it in PODS and PODS[it].container.process for it in pods)
+        and all("waiting for a node of the cluster" in PODS[it].container.log() for it in pods),
+    )
+    for command in re.findall("kubectl delete .*", PODS["plain-0"].container.log()):
+        run(command)
+    await_nodes("plain", 3)
+    assert await_id("plain") != first
+
+
 if __name__ == "__main__":
     prepare()
     start_cluster()
@@ -371,3 +416,5 @@ if __name__ == "__main__":
     more_volumes()
     securing()
     slips()
+    stopping_together()
+    blank_volumes()

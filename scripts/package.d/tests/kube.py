@@ -10,7 +10,7 @@ import time
 import traceback
 import urllib.request
 
-from containers import HOST, WORK, Container, Failed, run, start, succeeds, until
+from containers import HOST, WORK, Container, Failed, forward, run, start, succeeds, until
 
 URL = "https://127.0.0.1:6443"
 ZONES = "abc"
@@ -43,7 +43,7 @@ def certificate(folder, names):
 
 
 def start_cluster():
-    certificate("api", "IP:127.0.0.1")
+    certificate("api", f"IP:127.0.0.1,IP:{HOST}")
     (WORK / "tokens").write_text("secret,admin,1,system:masters\n")
     os.environ.update(KUBECONFIG=str(WORK / "kubeconfig"), HOME=str(WORK))
     run(f"kubectl config set-cluster test --server={URL} --certificate-authority=api/ca.crt")
@@ -53,10 +53,12 @@ def start_cluster():
     start("etcd", ["etcd", "--data-dir=/run/etcd"])
     server = f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=127.0.0.1
         --advertise-address={HOST} --tls-cert-file=api/tls.crt --tls-private-key-file=api/tls.key
-        --token-auth-file=tokens --service-account-issuer={URL} --service-account-key-file=api/tls.crt
+        --authorization-mode=RBAC --token-auth-file=tokens
+        --service-account-issuer={URL} --service-account-key-file=api/tls.crt
         --service-account-signing-key-file=api/tls.key --feature-gates=PodTopologyLabelsAdmission=true"""
     start("apiserver", server.split())
     until("Kubernetes runs", lambda: api("/api/v1/namespaces/default"))
+    forward(HOST, 6443, "127.0.0.1:6443")
     controllers = (
         "--controllers=statefulset,deployment,replicaset,serviceaccount,pvc-protection,garbagecollector"
     )
@@ -114,13 +116,16 @@ class Pod:
             if (claim := it.get("persistentVolumeClaim"))
         }
         host = f"{self.about['name']}.{self.spec.get('subdomain', 'pods')}.default.svc"
-        self.container = Container(host, {}, claims, self.wanted["securityContext"]["readOnlyRootFilesystem"])
+        variables = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": "6443"}
+        self.container = Container(host, variables, claims, self.wanted["securityContext"]["readOnlyRootFilesystem"])
 
     def value(self, variable):
         if "value" in variable:
             return self.container.expand(variable["value"])
         ((kind, source),) = variable["valueFrom"].items()
         if kind != "fieldRef":
+            if source.get("optional") and not succeeds(f"kubectl get configmap {source['name']}"):
+                return ""
             return contents(kind, source["name"])[source["key"]]
         return self.field(source["fieldPath"])
 
@@ -131,6 +136,10 @@ class Pod:
         return self.about[kind].get(key, "")
 
     def files(self, kind, source):
+        if kind == "projected":
+            request = api(f"serviceaccounts/{self.spec['serviceAccountName']}/token", "POST", {"spec": {}})
+            authority = (WORK / "api/ca.crt").read_text()
+            return {"token": request["status"]["token"], "ca.crt": authority, "namespace": "default"}
         if kind == "downwardAPI":
             return {it["path"]: self.field(it["fieldRef"]["fieldPath"]) for it in source["items"]}
         files = contents(kind, source.get("name") or source["secretName"])
@@ -138,7 +147,7 @@ class Pod:
 
     def write_files(self):
         for path, volume in self.mounts.items():
-            for kind in volume.keys() & {"configMap", "downwardAPI", "secret"}:
+            for kind in volume.keys() & {"configMap", "downwardAPI", "projected", "secret"}:
                 source, folder = volume[kind], self.container.root / path[1:]
                 folder.mkdir(parents=True, exist_ok=True)
                 for name, text in self.files(kind, source).items():
@@ -195,7 +204,8 @@ class Pod:
             self.start()
             self.watch()
             if self.container.process.poll() is None:
-                self.passes(self.wanted.get("lifecycle", {}).get("preStop"))
+                if api(self.path)["metadata"].get("deletionGracePeriodSeconds") != 1:
+                    self.passes(self.wanted.get("lifecycle", {}).get("preStop"))
             code = self.container.stop()
             has_message = code and self.wanted["terminationMessagePolicy"] == "FallbackToLogsOnError"
             message = self.container.log()[-2048:] if has_message else ""

@@ -1,5 +1,6 @@
 """Runs the three pods of docs/kubernetes.yml. A fourth one joins and leaves, as in docs/scaling.md."""
 
+import json
 import shutil
 import uuid
 
@@ -82,6 +83,8 @@ if __name__ == "__main__":
     await_probes(*founders)
     exchange(founders[0])
     replace(founders)
-    CONFIG_MAPS["helix-founded"] = {"join": "true"}
+    # chart.py runs the script that creates this ConfigMap.
+    cluster = json.loads(founders[0].run("helix-server cluster --json"))
+    CONFIG_MAPS["helix-cluster-id"] = {"id": cluster["cluster_id"]}
     add_and_drain(founders)
     lose_all_volumes(founders)
