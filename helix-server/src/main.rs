@@ -10,7 +10,7 @@ use helix_server::commands::failure::Failure;
 use helix_server::commands::{doctor, password, workload};
 use helix_server::config::{ServerConfig, effective};
 use helix_server::durable::layout::WAL_DIRECTORY;
-use helix_server::durable::secondary;
+use helix_server::durable::{private, secondary};
 use helix_server::env::{Env, open_files};
 use helix_server::ops::{force_election, logging, metrics, missing_acls};
 use helix_server::security::scram::{DEFAULT_ITERATIONS, ScramCredential, ScramHash};
@@ -99,6 +99,7 @@ fn finish(result: Result<bool, Failure>) -> ExitCode {
 }
 
 fn run(config: ServerConfig) -> ExitCode {
+    private::close_new_files();
     let config = config.for_machine(Env::real().memory_bytes());
     let log = logging::start(&config);
     logging::announce(&config);
