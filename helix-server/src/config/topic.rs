@@ -460,7 +460,6 @@ mod tests {
     fn values_without_effect_are_accepted_with_a_reason() {
         for (name, value) in [
             ("compression.lz4.level", "12"),
-            ("flush.ms", "1000"),
             ("leader.replication.throttled.replicas", "0:1,1:1"),
             ("leader.replication.throttled.replicas", "*"),
             ("unclean.leader.election.enable", "true"),

@@ -17,7 +17,10 @@ const COORDINATOR: Place = 0;
 const LEADER: Place = 1;
 
 async fn unsynced_cluster(names_unsynced: bool) -> World {
-    start(Plan { synced: false, may_lose: true, names_unsynced, ..calm_plan(3, 0) }).await
+    let world = start(Plan { synced: false, may_lose: true, names_unsynced, ..calm_plan(3, 0) }).await;
+    // The records of transactions have an old timestamp.
+    admin::configure(&world.nodes, Some(TOPIC), &[("retention.ms", "-1")]).await;
+    world
 }
 
 async fn move_topic(world: &World, place: Place) {
@@ -37,7 +40,9 @@ async fn fetch(world: &World) -> PartitionData {
 /// All machines lose power so long after a write, several times. Returns how many records are lost.
 async fn lost_records(world: &mut World, after: Duration) -> i64 {
     let mut lost = 0;
-    for _ in 0..8 {
+    for eighths in 0..8 {
+        // Each write comes at another point between two background syncs.
+        tokio::time::sleep(SETTLED * eighths / 8).await;
         leader(world).await;
         let acknowledged = fetch(world).await.high_watermark;
         tokio::time::sleep(after).await;
@@ -65,12 +70,12 @@ fn an_only_replica_loses_nothing_unless_its_node_declines_syncs() {
 }
 
 #[test]
-fn flush_ms_limits_what_all_replicas_can_lose() {
+fn flush_ms_limits_what_an_unsynced_replica_can_lose() {
     for (flush_ms, loses) in [("100", false), ("60000", true)] {
         block_on(async {
-            let mut world = unsynced_cluster(false).await;
+            let mut world = unsynced_cluster(true).await;
             admin::configure(&world.nodes, Some(TOPIC), &[("flush.ms", flush_ms)]).await;
-            settle().await;
+            move_topic(&world, LEADER).await;
             assert_eq!(lost_records(&mut world, Duration::from_millis(150)).await > 0, loses);
         });
     }
