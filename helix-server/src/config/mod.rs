@@ -18,12 +18,13 @@ pub mod describe;
 mod dev;
 #[cfg(test)]
 mod docs;
-pub mod durability;
+mod durability;
 mod effective;
 mod environment;
 mod error;
 mod file;
 mod first_start;
+pub mod flush;
 mod given;
 pub mod group;
 mod group_table;

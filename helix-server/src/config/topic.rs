@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use super::compaction::TopicCompaction;
-use super::durability::FlushLimits;
+use super::flush::FlushLimits;
 use super::kind::{ConfigKind, Parsed, Valid, parse};
 use super::tiering::Tiering;
 pub use super::topic_defaults::OnBrokers;

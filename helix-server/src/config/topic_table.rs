@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::durability::FlushLimits;
+use super::flush::FlushLimits;
 use super::kind::ConfigKind;
 use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::tiering::is_true;

@@ -226,7 +226,8 @@ pub(super) async fn alter(viewer: &Viewer, new: NewConfigs) -> Result<Vec<Option
 
 #[test]
 fn every_setting_of_a_topic_is_offered_once_and_those_without_effect_say_so() {
-    let mut configs = vec![DescribeConfigsResourceResult::default().with_name("flush.ms".into())];
+    let mut configs =
+        vec![DescribeConfigsResourceResult::default().with_name("compression.lz4.level".into())];
     add_unset(&mut configs);
     let has_effect = |name: &str| {
         let named = configs.iter().filter(|it| it.name.as_str() == name);
@@ -234,6 +235,6 @@ fn every_setting_of_a_topic_is_offered_once_and_those_without_effect_say_so() {
     };
     assert_eq!(has_effect(topic::LEADER_RACKS), [true]);
     assert_eq!(has_effect(crate::config::shared_objects::VIA_STORE), [true]);
-    assert_eq!(has_effect("flush.ms"), [false]);
+    assert_eq!(has_effect("compression.lz4.level"), [false]);
     assert!(has_effect(topic::MIRROR).is_empty());
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use helix_raft::Durability;
 use tokio::time::Instant;
 
-use crate::config::durability::FlushLimits;
+use crate::config::flush::FlushLimits;
 
 /// The records that a replica has written since its last synced write.
 #[derive(Debug, Default)]
