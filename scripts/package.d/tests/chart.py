@@ -394,8 +394,10 @@ def blank_volumes():
     run("kubectl apply -f -", run(f"helm template plain {CHART}"))
     until(
         "the blank nodes only join",
-        lambda: all(it in PODS and PODS[it].container.process for it in pods)
-        and all("waiting for a node of the cluster" in PODS[it].container.log() for it in pods),
+        lambda: (
+            all(it in PODS and PODS[it].container.process for it in pods)
+            and all("waiting for a node of the cluster" in PODS[it].container.log() for it in pods)
+        ),
     )
     for command in re.findall("kubectl delete .*", PODS["plain-0"].container.log()):
         run(command)

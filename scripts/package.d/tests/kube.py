@@ -117,7 +117,9 @@ class Pod:
         }
         host = f"{self.about['name']}.{self.spec.get('subdomain', 'pods')}.default.svc"
         variables = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": "6443"}
-        self.container = Container(host, variables, claims, self.wanted["securityContext"]["readOnlyRootFilesystem"])
+        self.container = Container(
+            host, variables, claims, self.wanted["securityContext"]["readOnlyRootFilesystem"]
+        )
 
     def value(self, variable):
         if "value" in variable:
@@ -203,9 +205,9 @@ class Pod:
         while not self.is_deleted():
             self.start()
             self.watch()
-            if self.container.process.poll() is None:
-                if api(self.path)["metadata"].get("deletionGracePeriodSeconds") != 1:
-                    self.passes(self.wanted.get("lifecycle", {}).get("preStop"))
+            has_grace = api(self.path)["metadata"].get("deletionGracePeriodSeconds") != 1
+            if self.container.process.poll() is None and has_grace:
+                self.passes(self.wanted.get("lifecycle", {}).get("preStop"))
             code = self.container.stop()
             has_message = code and self.wanted["terminationMessagePolicy"] == "FallbackToLogsOnError"
             message = self.container.log()[-2048:] if has_message else ""
