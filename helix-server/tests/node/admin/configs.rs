@@ -220,7 +220,8 @@ async fn topics_follow_the_defaults_of_the_brokers() {
 async fn a_topic_can_set_its_own_write_durability() {
     const SYNCED: &str = "helix_wal_appends_synced_total";
     let directory = tempfile::tempdir().unwrap();
-    let (node, mut client) = node_with_topic(directory.path(), &[]).await;
+    let (node, mut client) =
+        node_with_topic(directory.path(), &["--write-durability", "replication-only"]).await;
     let before = node.metric(SYNCED).await.unwrap();
     assert_eq!(client.produce_small("t").await, NONE);
     assert_eq!(node.metric(SYNCED).await.unwrap(), before, "the node does not sync before it acknowledges");
@@ -233,17 +234,24 @@ async fn a_topic_can_set_its_own_write_durability() {
     .await;
     node.end().await;
 
-    let directory = tempfile::tempdir().unwrap();
-    let (node, mut client) = node_with_topic(directory.path(), &["--write-durability", "fsync"]).await;
-    assert_eq!(client.value(TOPIC, "t", "helix.write.durability").await, ("fsync".to_owned(), 4));
-    client.set("t", "helix.write.durability", "replication-only").await;
-    until("a write that does not wait for a sync", async || {
+    for (flags, shown) in
+        [(&["--write-durability", "fsync"][..], ("fsync", 4)), (&[], ("replication-only", 5))]
+    {
+        let directory = tempfile::tempdir().unwrap();
+        let (node, mut client) = node_with_topic(directory.path(), flags).await;
+        assert_eq!(client.value(TOPIC, "t", "helix.write.durability").await, (shown.0.to_owned(), shown.1));
         let before = node.metric(SYNCED).await.unwrap();
         assert_eq!(client.produce_small("t").await, NONE);
-        (node.metric(SYNCED).await.unwrap() == before).then_some(())
-    })
-    .await;
-    node.end().await;
+        assert!(node.metric(SYNCED).await.unwrap() > before, "an only replica syncs by default too");
+        client.set("t", "helix.write.durability", "replication-only").await;
+        until("a write that does not wait for a sync", async || {
+            let before = node.metric(SYNCED).await.unwrap();
+            assert_eq!(client.produce_small("t").await, NONE);
+            (node.metric(SYNCED).await.unwrap() == before).then_some(())
+        })
+        .await;
+        node.end().await;
+    }
 }
 
 #[tokio::test]
