@@ -4,15 +4,24 @@ use std::collections::BTreeSet;
 
 use helix_raft::GroupId;
 
-use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::{GROUPS_TOPIC, is_internal};
+use crate::config::BrokerConfig;
+use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::internal_topics::{GROUPS_TOPIC, config_of, is_internal};
 use crate::coordinator::node_call::UnreadOnNode;
 use crate::ordered::CollectOrdered;
 
-/// Declares all records unread, except in internal topics. The caller limits that by `segment.bytes` and
-/// `segment.ms`, so it spares what this release does.
-pub(super) fn everything(image: &ClusterImage, mut groups: BTreeSet<GroupId>) -> UnreadOnNode {
-    for partition in image.topics().filter(|topic| is_internal(topic)).flat_map(|topic| &topic.partitions) {
+/// Declares all records unread. The caller limits that by `segment.bytes` and `segment.ms`, so it spares what this
+/// release does. It would leave no room under `retention.bytes`, so those topics are left out, like internal ones.
+pub(super) fn everything(
+    image: &ClusterImage,
+    broker: &BrokerConfig,
+    mut groups: BTreeSet<GroupId>,
+) -> UnreadOnNode {
+    let is_asked = |topic: &TopicImage| topic.partitions.iter().any(|it| groups.contains(&it.group));
+    let is_left_out =
+        |topic: &TopicImage| is_internal(topic) || config_of(topic, broker).retention_bytes >= 0;
+    let left_out = Vec::from_iter(image.topics().filter(|topic| is_asked(topic) && is_left_out(topic)));
+    for partition in left_out.iter().flat_map(|topic| &topic.partitions) {
         groups.remove(&partition.group);
     }
     UnreadOnNode {

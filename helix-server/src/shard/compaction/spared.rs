@@ -26,7 +26,8 @@ pub(super) fn start(
         true => ages.stamped_within(view, first_dirty, age_ms)?,
         false => ages.arrived_within(view, age_ms)?,
     };
-    let by_size = limits::first_of_newest(parts.wal(view), view.group, most_bytes(&config))?.unwrap_or(0);
+    let most_bytes = most_bytes(&config, view.clean_section().bytes());
+    let by_size = limits::first_of_newest(parts.wal(view), view.group, most_bytes)?.unwrap_or(0);
     // The deadline of a record doesn't start again on a replica that has got it late.
     let copied_end = view.compaction_status().copied_end.filter(|end| is_overdue && *end > first_dirty);
     let by_deadline = match copied_end {
@@ -61,7 +62,9 @@ fn longest_ms(config: &TopicConfig, is_overdue: bool) -> i64 {
     config.compaction.segment_ms.min(config.compaction.max_lag_ms / if is_overdue { 2 } else { 1 })
 }
 
-/// Spared updates must leave room under `retention.bytes`, which would delete the only values of older keys.
-fn most_bytes(config: &TopicConfig) -> u64 {
-    u64::try_from(config.retention_bytes).map_or(u64::MAX, |bytes| bytes / 2).min(config.segment_bytes as u64)
+/// `retention.bytes` would delete the only values of older keys. So spared updates leave room for the clean
+/// section, and for as many dirty bytes, which begin the next pass by default.
+fn most_bytes(config: &TopicConfig, clean_bytes: u64) -> u64 {
+    let room = |retention_bytes: u64| retention_bytes.saturating_sub(2 * clean_bytes) / 2;
+    u64::try_from(config.retention_bytes).map_or(u64::MAX, room).min(config.segment_bytes as u64)
 }

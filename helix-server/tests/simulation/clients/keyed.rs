@@ -218,13 +218,13 @@ impl Keyed {
         Some(read)
     }
 
-    /// The reader has all young values, unless a maximum lag, a short disk or a clock may have ended that.
+    /// The reader has all young values, unless a maximum lag, a size limit, a short disk or a clock ends that.
     fn check_spared(&self, read: &Records, range: std::ops::Range<i64>) -> Result<(), String> {
         let (witness, committed) = (self.ledger.witness(), self.committed());
         let seen = witness.seen();
         let is_overridden =
             [Path::CompactedForSpace, Path::ClockTurned].into_iter().any(|it| seen.count(it) > 0);
-        if self.plan.is_eager || self.plan.is_restless || is_overridden {
+        if self.plan.is_eager || self.plan.is_restless || self.plan.deletes || is_overridden {
             return Ok(());
         }
         let (segment_ms, newest) = (self.plan.segment_ms().parse::<u64>().expect("a number"), newest(read));
