@@ -329,14 +329,14 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "write-durability",
         value_name: "replication-only|fsync",
-        default: "replication-only",
+        default: "`replication-only`, but `fsync` for a partition with one replica",
         doc: "When a write with `acks=all` succeeds: once a majority of replicas has it in the page cache, or once a \
-              majority has synced it to disk. If this is not set, a partition with one replica is synced.",
+              majority has synced it to disk.",
         set: |raw, text| {
             raw.write_durability = Some(read_word(text, DURABILITIES)?);
             Ok(())
         },
-        show: |config| Some(config.write_durability.name().to_owned()),
+        show: |config| config.named_durability().map(|mode| mode.name().to_owned()),
     },
     Setting {
         name: "replace-disk",
