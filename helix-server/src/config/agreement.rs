@@ -11,6 +11,7 @@ use super::kind::list;
 use super::lines;
 use super::listeners::ListenerConfig;
 use super::properties::{self, BrokerConfig};
+use super::restricting;
 use super::settings::ServerConfig;
 use super::shared::{self, DURABILITY, RETENTION, Rule};
 use super::topic::{self, DefaultValue, TopicProperty};
@@ -88,6 +89,7 @@ impl Declared {
         let is_compared = |name: &str| shared::all().any(|it| it == (name, Rule::Compared));
         let (mut compared, values): (Values, Values) = values.partition(|(name, _)| is_compared(name));
         compared.extend(cordons::declared(config).chain(lines::registered(config)));
+        compared.extend([restricting::registered(&restricting::all(config))]);
         compared.extend(broker.connection_limits().shuts_out().then(|| (HAS_BANS.into(), true.to_string())));
         Self { values, compared, guards: Self::guards(config) }
     }

@@ -48,6 +48,11 @@ names. An empty variable counts as missing, so use the file or `--set` for an em
 |--|--|
 | enforced ACLs | `authorizer.class.name=`, with an empty value |
 | a listener with logins or client certificates | `listeners`, and for that listener its protocol or `ssl.client.auth` |
+| a listener with TLS | `listeners` |
+| a listener's `ssl.principal.mapping.rules`, or its own `ssl.truststore.location` | that property |
+| `helix.console.enable=false` | `helix.console.enable` |
+| single sign-on, beside a listener without logins | `helix.console.oidc.client.id=`, with an empty value |
+| a list of those who may sign in to the console | `helix.console.oidc.allowed.groups=`, with an empty value |
 | `helix.peer.security=tls` | `helix.peer.security` |
 | `max.connections.per.ip=0` | `max.connections.per.ip` |
 ";

@@ -18,7 +18,14 @@ pub(super) const LISTENERS: &str = "listeners";
 pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const PEER_SECURITY: &str = "helix.peer.security";
 pub(super) const PER_ADDRESS: &str = "max.connections.per.ip";
-const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(super) const CONSOLE: &str = "helix.console.enable";
+pub(super) const SIGN_ON_CLIENT: &str = "helix.console.oidc.client.id";
+pub(super) const ALLOWED_GROUPS: &str = "helix.console.oidc.allowed.groups";
+pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(super) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+pub(super) const TRUSTSTORE: &str = "ssl.truststore.location";
+/// Each listener may have its own line for these.
+const OF_LISTENERS: [&str; 3] = [CLIENT_AUTH, MAPPING_RULES, TRUSTSTORE];
 
 /// The properties whose default may delete what another value has kept. The defaults of `log.retention.bytes`,
 /// the local retention and the maximum compaction lag have no limit, so their absence deletes nothing.
@@ -35,8 +42,20 @@ pub(super) const KEEPING: [&str; 11] = [
     "producer.id.expiration.ms",
     "transactional.id.expiration.ms",
 ];
-const GUARDING: [&str; 7] =
-    [AUTHORIZER, AUTHORIZER_MODE, ALLOW_EVERYONE, LISTENERS, PROTOCOL_MAP, PEER_SECURITY, PER_ADDRESS];
+const GUARDING: [&str; 10] = [
+    AUTHORIZER,
+    AUTHORIZER_MODE,
+    ALLOW_EVERYONE,
+    LISTENERS,
+    PROTOCOL_MAP,
+    PEER_SECURITY,
+    PER_ADDRESS,
+    CONSOLE,
+    SIGN_ON_CLIENT,
+    ALLOWED_GROUPS,
+];
+/// An empty value of these ends a guard by name. Other empty values set nothing.
+const ENDED_BY_EMPTY: [&str; 3] = [AUTHORIZER, SIGN_ON_CLIENT, ALLOWED_GROUPS];
 /// A property, and a name that counts if it is not set. In descending order of precedence.
 const FALLBACKS: [(&str, &str); 3] = [
     (RETENTION, "log.retention.minutes"),
@@ -49,21 +68,22 @@ const OVERRIDDEN: &str = "overridden lines";
 /// Among the registered values: those of [`CLOSING`] that the node had.
 const CLOSED_BY: &str = "closed by";
 /// Values that close a node, and are not among the guards that all nodes must share.
-const CLOSING: [(&str, &str); 2] = [(PEER_SECURITY, "tls"), (PER_ADDRESS, "0")];
+const CLOSING: [(&str, &str); 3] = [(PEER_SECURITY, "tls"), (PER_ADDRESS, "0"), (CONSOLE, "false")];
 
 /// What a node registers besides the values that new nodes inherit.
 type Registered = BTreeMap<String, String>;
 
-/// Picks the lines whose absence matters. An empty value sets nothing, but switches the authorizer off.
+/// Picks the lines whose absence matters.
 pub(super) fn watched(given: &[Given]) -> Vec<Given> {
     let is_watched = |name: &str| {
         KEEPING.contains(&name)
             || GUARDING.contains(&name)
             || FALLBACKS.iter().any(|(_, fallback)| *fallback == name)
-            || name.to_ascii_lowercase().ends_with(CLIENT_AUTH)
+            || OF_LISTENERS.iter().any(|end| name.to_ascii_lowercase().ends_with(end))
     };
-    let counts =
-        |line: &&Given| is_watched(&line.name) && (line.name == AUTHORIZER || !line.value.trim().is_empty());
+    let counts = |line: &&Given| {
+        is_watched(&line.name) && (ENDED_BY_EMPTY.contains(&&*line.name) || !line.value.trim().is_empty())
+    };
     given.iter().filter(counts).cloned().collect()
 }
 
@@ -80,9 +100,9 @@ impl<'a> Lines<'a> {
         Self::named(config, name.to_owned(), &Vec::from_iter(fallbacks))
     }
 
-    pub(super) fn of_client_auth(config: &'a ServerConfig, listener: &ListenerConfig) -> Self {
-        let name = format!("listener.name.{}.{CLIENT_AUTH}", listener.name.to_ascii_lowercase());
-        Self::named(config, name, &[CLIENT_AUTH])
+    pub(super) fn of_listener(config: &'a ServerConfig, listener: &ListenerConfig, property: &str) -> Self {
+        let name = format!("listener.name.{}.{property}", listener.name.to_ascii_lowercase());
+        Self::named(config, name, &[property])
     }
 
     fn named(config: &'a ServerConfig, name: String, fallbacks: &[&str]) -> Self {
@@ -126,7 +146,7 @@ impl<'a> Lines<'a> {
 }
 
 /// A line without its place, which changes when a file is edited.
-fn text(line: &Given) -> String {
+pub(super) fn text(line: &Given) -> String {
     let source = match line.source {
         Source::Image | Source::Environment => "variable",
         Source::File => "file",
@@ -138,7 +158,10 @@ fn text(line: &Given) -> String {
 /// What the next start needs to know of this one's lines.
 pub(super) fn registered(config: &ServerConfig) -> [(String, String); 2] {
     let of_node = KEEPING.into_iter().chain(GUARDING).map(|name| Lines::of(config, name));
-    let of_listeners = config.listeners.iter().map(|listener| Lines::of_client_auth(config, listener));
+    let of_listeners = config
+        .listeners
+        .iter()
+        .flat_map(|it| OF_LISTENERS.map(|property| Lines::of_listener(config, it, property)));
     let mut overridden = String::new();
     for lines in of_node.chain(of_listeners) {
         overridden.extend(lines.overridden().map(|line| line + "\n"));

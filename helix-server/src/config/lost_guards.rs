@@ -3,10 +3,11 @@
 use super::agreement::{Declared, login_guard};
 use super::authorizer::AuthorizerMode;
 use super::lines::{
-    self, ALLOW_EVERYONE, AUTHORIZER, AUTHORIZER_MODE, LISTENERS, Lines, PEER_SECURITY, PER_ADDRESS,
-    PROTOCOL_MAP,
+    self, ALLOW_EVERYONE, AUTHORIZER, AUTHORIZER_MODE, CLIENT_AUTH, CONSOLE, LISTENERS, Lines, PEER_SECURITY,
+    PER_ADDRESS, PROTOCOL_MAP, SIGN_ON_CLIENT,
 };
 use super::listeners::ListenerConfig;
+use super::restricting::{self, RESTRICTED_BY, Restriction};
 use super::settings::ServerConfig;
 
 /// A guard that the node no longer has.
@@ -20,8 +21,13 @@ struct Lost<'a> {
 
 /// The reasons why the node must not start. `has_enforced` tells whether its authorizer denied anything.
 pub(crate) fn refusals(config: &ServerConfig, earlier: &Declared, has_enforced: bool) -> Vec<String> {
-    let lost = of_node(config, earlier, has_enforced).into_iter().chain(of_listeners(config, earlier));
-    let unnamed = lost.filter(|it| !it.lines.names_value(&earlier.compared));
+    let mut lost = of_node(config, earlier, has_enforced);
+    lost.extend(of_listeners(config, earlier));
+    // A listener that has lost its logins says the most, so it stands for its lost TLS too.
+    let restrictions = of_restrictions(config, earlier)
+        .filter(|it| lost.iter().all(|known| known.lines.name != it.lines.name));
+    let restrictions: Vec<Lost<'_>> = restrictions.collect();
+    let unnamed = lost.into_iter().chain(restrictions).filter(|it| !it.lines.names_value(&earlier.compared));
     unnamed.map(|it| it.refusal()).collect()
 }
 
@@ -31,6 +37,8 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
         (broker.authorizer.is_on(), |name| lines::has_opened(config, name, &earlier.compared));
     let only_reports = has_authorizer && broker.authorizer_mode == AuthorizerMode::Report;
     let allows_everyone = has_authorizer && broker.allow_everyone_if_no_acl_found;
+    let has_open_listener = config.listeners.iter().any(ListenerConfig::is_open);
+    let has_open_console = broker.console_enable && has_open_listener && !broker.sign_on().is_on();
     let guards = [
         (has_enforced && !has_authorizer, "enforced ACLs", AUTHORIZER, ""),
         (had("helix.authorizer.mode=enforce") && only_reports, "enforced ACLs", AUTHORIZER_MODE, "report"),
@@ -47,6 +55,13 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
             "plain",
         ),
         (opened(PER_ADDRESS), "accepted only listed addresses", PER_ADDRESS, "2147483647"),
+        (opened(CONSOLE), "served no console", CONSOLE, "true"),
+        (
+            had("helix.console.oidc.issuer") && has_open_console,
+            "asked for a sign-in to the console",
+            SIGN_ON_CLIENT,
+            "",
+        ),
     ];
     let lost = |(_, what, name, value): (bool, &str, &str, &str)| Lost {
         what: what.to_owned(),
@@ -54,6 +69,12 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
         open_value: value.to_owned(),
     };
     guards.into_iter().filter(|(is_lost, ..)| *is_lost).map(lost).collect()
+}
+
+fn of_restrictions<'a>(config: &'a ServerConfig, earlier: &Declared) -> impl Iterator<Item = Lost<'a>> {
+    let mut all = restricting::all(config);
+    all.retain(|it| earlier.compared.get(RESTRICTED_BY).is_some_and(|before| it.has_lost_its_line(before)));
+    all.into_iter().map(|Restriction { what, lines, open_value, .. }| Lost { what, lines, open_value })
 }
 
 fn of_listeners<'a>(config: &'a ServerConfig, earlier: &Declared) -> Vec<Lost<'a>> {
@@ -72,7 +93,11 @@ fn of_listeners<'a>(config: &'a ServerConfig, earlier: &Declared) -> Vec<Lost<'a
 fn of_listener<'a>(config: &'a ServerConfig, listener: &ListenerConfig) -> Lost<'a> {
     let what = format!("asked the clients of the listener {} for a login or a certificate", listener.name);
     if listener.protocol.has_tls() {
-        return Lost { what, lines: Lines::of_client_auth(config, listener), open_value: "none".to_owned() };
+        return Lost {
+            what,
+            lines: Lines::of_listener(config, listener, CLIENT_AUTH),
+            open_value: "none".to_owned(),
+        };
     }
     let map = config.listeners.iter().map(|it| format!("{}:{}", it.name, it.protocol.name()));
     Lost { what, lines: Lines::of(config, PROTOCOL_MAP), open_value: Vec::from_iter(map).join(",") }
@@ -98,6 +123,8 @@ mod tests {
     use crate::config::{Given, Source, parse_assignment, resolve};
 
     const LOGINS: &str = "sasl.enabled.mechanisms=SCRAM-SHA-512";
+    const SIGN_ON: &str = "helix.console.oidc.issuer=https://login.example helix.console.oidc.client.id=c \
+                           helix.console.oidc.console.url=https://console.example";
     const TLS: &str = "listeners=SSL://a:1 ssl.keystore.location=k ssl.truststore.location=t";
 
     /// A line that begins with `file:` stands in a file, and any other is a flag.
@@ -138,6 +165,29 @@ mod tests {
                 "listener.name.ssl.ssl.client.auth=required",
                 "listener.name.ssl.ssl.client.auth=none",
             ),
+            (
+                &*format!("{} {LOGINS}", TLS.replace("=SSL", "=SASL_SSL")),
+                "listener.name.sasl_ssl.ssl.client.auth=required",
+                "listener.name.sasl_ssl.ssl.client.auth=none",
+            ),
+            (
+                &*format!("{TLS} ssl.client.auth=required"),
+                "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/",
+                "listener.name.ssl.ssl.principal.mapping.rules=DEFAULT",
+            ),
+            (
+                &*format!("{TLS} ssl.client.auth=required"),
+                "listener.name.ssl.ssl.truststore.location=narrow",
+                "listener.name.ssl.ssl.truststore.location=t",
+            ),
+            ("", "helix.console.enable=false", "helix.console.enable=true"),
+            (acls, SIGN_ON, "helix.console.oidc.client.id="),
+            ("", TLS, "listeners=PLAINTEXT://127.0.0.1:9092"),
+            (
+                &*format!("{acls} {SIGN_ON}"),
+                "helix.console.oidc.allowed.users=alice",
+                "helix.console.oidc.allowed.groups=",
+            ),
             ("peers=1@a:1,2@b:1", peer_tls, "helix.peer.security=plain"),
             (
                 "max.connections.per.ip.overrides=127.0.0.1:9",
@@ -154,6 +204,14 @@ mod tests {
             );
             assert_eq!(refused(&before, &format!("{stays} {cure}")), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_line_that_another_listener_overrides_stays_named() {
+        let both = "listeners=A://a:1,B://a:2 listener.security.protocol.map=A:SSL,B:SSL ssl.keystore.location=k \
+                    ssl.client.auth=required ssl.truststore.location=t listener.name.a.ssl.truststore.location=own";
+        assert_eq!(refused(both, both), [""; 0]);
+        assert_eq!(refused(both, &both.replace("=own", "=renewed")), [""; 0]);
     }
 
     #[test]

@@ -55,6 +55,7 @@ mod properties;
 mod properties_file;
 mod registry_url;
 mod resolve;
+mod restricting;
 mod restrictions;
 mod security;
 mod settings;

@@ -1034,13 +1034,6 @@ impl BrokerConfig {
         Duration::from_millis(self.commit_timeout_ms)
     }
 
-    /// How often data is synced in the background: the shorter of the two properties for it.
-    pub fn background_sync_ms(&self) -> u64 {
-        let flush_ms = topic::find("flush.ms").and_then(|property| self.topic_defaults.get(property));
-        let flush_ms = flush_ms.and_then(|value| value.parse::<u64>().ok()).unwrap_or(u64::MAX);
-        self.wal_background_sync_ms.min(flush_ms.max(1))
-    }
-
     /// Values that contradict each other, but do not prevent the node from working.
     pub(super) fn contradictions(&self) -> Vec<String> {
         let mut found = Vec::from_iter(topic::check_lags(&Default::default(), self, |_| true).err());

@@ -217,8 +217,7 @@ impl Reader {
         } else if let Some((name, property)) = topic_defaults::find(&given.name) {
             let value = plain(given)?;
             self.broker.topic_defaults.set(property, &value).map_err(|error| of_topics(given, error))?;
-            // A node applies this one to its whole log, though not to single topics.
-            if let Some(why) = property.ignored_because(&value).filter(|_| name != "log.flush.interval.ms") {
+            if let Some(why) = property.ignored_because(&value) {
                 self.notes.push(Note::info(format!("{}: it has no effect: {why}", given.place)));
             }
             name

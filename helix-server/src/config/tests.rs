@@ -128,7 +128,8 @@ fn defaults_for_topics_have_kafkas_names() {
         "--set log.segment.bytes: invalid value \"1\": Value must be at least 1048576"
     );
     let config = resolved(&[(Set, "log.flush.interval.ms", "100")]).expect("valid");
-    assert_eq!(config.broker.background_sync_ms(), 100);
+    let flush = topic::TopicConfig::resolve(&[].into(), &config.broker).flush;
+    assert_eq!(flush.time, Some(std::time::Duration::from_millis(100)));
     assert!(config.provenance.notes.is_empty(), "it has an effect");
     let config = resolved(&[(Set, "unclean.leader.election.enable", "true")]).expect("valid");
     assert!(config.provenance.notes[0].text.contains("only an operator"));

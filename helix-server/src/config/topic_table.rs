@@ -100,7 +100,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         default: Literal { value: "9223372036854775807", brokers: NotSet("log.flush.interval.ms") },
         doc: "A replica begins to sync a record after this time at the latest. `0` works like `flush.messages=1`.",
         effect: Number(|draft, ms| {
-            draft.config.flush.time = FlushLimits::limit(ms).map(Duration::from_millis)
+            draft.config.flush.time = FlushLimits::limit(ms).map(Duration::from_millis);
         }),
     },
     TopicProperty {

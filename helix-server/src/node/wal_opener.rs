@@ -96,7 +96,7 @@ fn wal_options(
     };
     WalOptions {
         segment_bytes: config.broker.wal_segment_bytes,
-        background_sync_ms: config.broker.background_sync_ms(),
+        background_sync_ms: config.broker.wal_background_sync_ms,
         background_sync_bytes: config.broker.wal_background_sync_bytes,
         throttle_bytes: config.broker.throttle_bytes(memory_bytes),
         // The rest is for other programs, and for old records that readers load from disk.
