@@ -402,6 +402,16 @@ pub(super) async fn run(context: Arc<PeerContext>, link: Arc<Link>, flow: Flow, 
     }
 }
 
+/// A refusal shows that the peer's process has ended, or that another cluster has its address.
+fn note_refusal(context: &Arc<PeerContext>, link: &Link, lane: Lane, error: &ConnectError) {
+    if lane == Lane::Control && matches!(error, ConnectError::Refused) {
+        context.heartbeats.refused(context, link.node);
+    }
+    if let PeerState::Rejected(Refusal::WrongCluster { theirs, .. }) = error.state() {
+        context.note_encounter(Encounter { cluster: theirs, node: link.node, address: Some(link.address()) });
+    }
+}
+
 async fn keep_connected(
     context: Arc<PeerContext>,
     link: Arc<Link>,
@@ -469,13 +479,7 @@ async fn keep_connected(
                 backoff.failed_with_jitter(rng.random())
             }
             Err(error) => {
-                if lane == Lane::Control && matches!(error, ConnectError::Refused) {
-                    context.heartbeats.refused(&context, link.node);
-                }
-                if let PeerState::Rejected(Refusal::WrongCluster { theirs, .. }) = error.state() {
-                    let address = Some(link.address());
-                    context.note_encounter(Encounter { cluster: theirs, node: link.node, address });
-                }
+                note_refusal(&context, &link, lane, &error);
                 failure_log.report(&link, lane, &error);
                 context.forget_if_stray(&link);
                 report_state(error.state());

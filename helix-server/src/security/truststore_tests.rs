@@ -75,7 +75,7 @@ fn a_certificate_that_is_no_authority_vouches_for_itself_alone() {
 fn an_authority_vouches_through_other_authorities() {
     let root = owner("root", None, |it| it.is_ca = CA);
     let between = owner("between", Some(&root), |it| {
-        (it.is_ca, it.key_usages) = (CA, vec![KeyUsagePurpose::KeyCertSign])
+        (it.is_ca, it.key_usages) = (CA, vec![KeyUsagePurpose::KeyCertSign]);
     });
     let (alice, bob) = (owner("alice", Some(&between), |_| ()), owner("bob", None, |_| ()));
     assert_eq!(accepts(&[&bob, &root], &[&alice, &between]), [true; 2]);

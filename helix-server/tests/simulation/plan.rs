@@ -288,6 +288,10 @@ impl Plan {
         if self.extras.via_store.is_some() { self.fleet.racks } else { "" }
     }
 
+    pub(crate) fn named_durability(&self) -> Option<&'static str> {
+        if self.synced { Some("fsync") } else { self.names_unsynced.then_some("replication-only") }
+    }
+
     pub(crate) const fn machines(&self) -> usize {
         self.nodes + self.spares
     }

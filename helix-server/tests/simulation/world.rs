@@ -264,9 +264,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         "--peer-advertise",
         &peer_address,
     ];
-    if plan.synced || plan.names_unsynced {
-        words.extend(["--write-durability", if plan.synced { "fsync" } else { "replication-only" }]);
-    }
+    words.extend(plan.named_durability().into_iter().flat_map(|mode| ["--write-durability", mode]));
     for setting in [
         "helix.shards=2",
         "helix.disk.reserve.bytes=1048576",

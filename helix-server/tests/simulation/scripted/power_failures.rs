@@ -89,7 +89,8 @@ async fn cluster_with_producer(raises_epoch: bool) -> (World, Sender) {
     move_topic(&world, LEADER).await;
     let mut sender = Sender { id: "id".to_owned(), producer: Producer { id: -1, epoch: -1 }, raises_epoch };
     let (init, code) = (sender.init(false, 900_000), |it: &InitProducerIdResponse| it.error_code);
-    let given = outcome(&world, Target::Transaction, (ApiKey::InitProducerId, 1), &init, code).await.unwrap();
+    let given =
+        outcome(&world, Target::Transaction, (ApiKey::InitProducerId, 1), &init, code).await.expect("an id");
     sender.producer = Producer { id: given.producer_id.0, epoch: given.producer_epoch };
     settle().await;
     (world, sender)
@@ -97,7 +98,9 @@ async fn cluster_with_producer(raises_epoch: bool) -> (World, Sender) {
 
 async fn commit(world: &World, sender: &Sender) {
     let code = |it: &EndTxnResponse| it.error_code;
-    outcome(world, Target::Transaction, sender.version(END_TXN), &sender.end(true), code).await.unwrap();
+    outcome(world, Target::Transaction, sender.version(END_TXN), &sender.end(true), code)
+        .await
+        .expect("a commit");
 }
 
 /// A power failure of one machine takes all that `work` has written there.
