@@ -22,7 +22,9 @@ use crate::entry::ToWal;
 use crate::log_dirs::{Location, LogDir, Usage};
 use crate::ops::compaction_report::REPORT_TAG;
 use crate::ops::move_report::{DEVICE_TAG, USABLE_SIZE_TAG};
-use crate::ops::tier_report::{FORGOTTEN_TAG, STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
+use crate::ops::tier_report::{
+    DescribedTier, FORGOTTEN_TAG, STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG,
+};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
 use crate::partition::view::PartitionView;
@@ -172,7 +174,10 @@ fn describe(broker: &Broker, view: &Arc<PartitionView>, extra: &Extra) -> Descri
     let wal = broker.wal(view);
     let trimmed = if extra.whole_size { trimmed_end(wal, view) } else { 0 };
     let bytes = stored_bytes(wal, view).unwrap_or(0) + view.segments().bytes_up_to(trimmed);
-    let tier = extra.tiers.get(&view.group).and_then(|report| serde_json::to_vec(report).ok());
+    let tier = extra.tiers.get(&view.group).cloned().and_then(|report| {
+        let uploaded_end = Some(view.segments().last().map_or(0, |it| it.end));
+        serde_json::to_vec(&DescribedTier { report, uploaded_end }).ok()
+    });
     let report = extra.compaction.then(|| dirt::report(wal, view, broker.image().levels().helix()));
     let report = report.flatten().and_then(|report| serde_json::to_vec(&report).ok());
     let fields = [(REPORT_TAG, report), (TIER_TAG, tier)].into_iter();

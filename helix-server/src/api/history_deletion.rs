@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::errors::ApiError;
 use crate::broker::Broker;
-use crate::config::tiering::{DELETE_ON_DISABLE, asks_for_deletion, is_enabled};
+use crate::config::tiering::{DELETE_ON_DISABLE, asks_for_deletion, deletion_needs_level, is_enabled};
 use crate::controller::commands::ConfigChange;
 use crate::controller::image::TopicImage;
 use crate::levels::Level;
@@ -26,7 +26,7 @@ pub(super) async fn check(
     change: &ConfigChange,
 ) -> Result<(), ApiError> {
     let (image, before, after) = (broker.image(), &topic.configs, change.apply_to(&topic.configs));
-    let (level, refuse) = (Level::SAFE_DEFAULTS, |why| Err(ApiError::new(ResponseError::InvalidConfig, why)));
+    let refuse = |why: String| Err(ApiError::new(ResponseError::InvalidConfig, why));
     // Tools that replace all settings, or change another one, repeat a stored value without meaning anything.
     let is_repeated = !change.replace && after == *before && change.values.contains_key(DELETE_ON_DISABLE);
     if !asks_for_deletion(&after) || (asks_for_deletion(before) && !is_repeated) {
@@ -36,11 +36,8 @@ pub(super) async fn check(
         return Ok(());
     }
     let has_history = async || !broker.tier_reports(groups_of([topic])).await.is_empty();
-    if image.levels().helix() < level && (is_enabled(before) || has_history().await) {
-        return refuse(format!(
-            "{DELETE_ON_DISABLE}=true deletes history only from feature level {level} on: see `helix-server \
-             cluster raise-level`, or set it to false to keep the history"
-        ));
+    if image.levels().helix() < Level::SAFE_DEFAULTS && (is_enabled(before) || has_history().await) {
+        return refuse(deletion_needs_level());
     }
     if is_repeated && has_history().await {
         return refuse(format!(

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::levels::Level;
+
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 pub(crate) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 pub(crate) const RECOVER_WITHOUT_HISTORY: &str = "helix.recover.without.history";
@@ -59,4 +61,13 @@ pub(crate) fn is_enabled(of_topic: &BTreeMap<String, String>) -> bool {
 /// never changes.
 pub(crate) fn asks_for_deletion(of_topic: &BTreeMap<String, String>) -> bool {
     !is_enabled(of_topic) && of_topic.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it))
+}
+
+/// Why a cluster below the level refuses a change that asks for the deletion.
+pub(crate) fn deletion_needs_level() -> String {
+    format!(
+        "{DELETE_ON_DISABLE}=true deletes history only from feature level {} on: see `helix-server cluster \
+         raise-level`, or set it to false to keep the history",
+        Level::SAFE_DEFAULTS
+    )
 }

@@ -25,6 +25,16 @@ pub(crate) struct TierReport {
     pub(crate) tier_error: Option<String>,
 }
 
+/// A [`TierReport`] as commands get it, in JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DescribedTier {
+    #[serde(flatten)]
+    pub(crate) report: TierReport,
+    /// No replica has dropped records beyond this offset from its disk. Each does so at its own time, also
+    /// beyond the leader's `tiered_end`. Nodes of 0.4.0 don't tell it.
+    pub(crate) uploaded_end: Option<i64>,
+}
+
 /// The sums of a node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TierSample {

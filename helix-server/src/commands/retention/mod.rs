@@ -15,8 +15,9 @@ use crate::client::cluster::Cluster;
 use crate::client::configs::{Config, Resource};
 use crate::client::offsets::Isolation;
 use crate::client::topics::Topic;
-use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion};
-use crate::ops::tier_report::{TIER_TAG, TierReport};
+use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion, deletion_needs_level, is_true};
+use crate::levels::{HELIX_VERSION, Level};
+use crate::ops::tier_report::{DescribedTier, TIER_TAG};
 use crate::ordered::CollectOrdered;
 pub(super) use expiry::Expiry;
 use policy::{Changes, Policy, Removal};
@@ -25,13 +26,15 @@ use policy::{Changes, Policy, Removal};
 const SOON_MS: i64 = 3_600_000;
 const MAX_NAMED_TOPICS: usize = 10;
 
-/// Asks if these changes would delete records, or if that can't be found out.
+/// Asks if these changes would delete records, or if that can't be found out. Refuses a deletion that would not
+/// follow.
 pub(super) async fn confirm(
     cluster: &mut Cluster,
     confirmation: Confirmation,
     resource: &Resource,
     changes: &Changes,
 ) -> Result<(), Failure> {
+    check_level(cluster, resource, changes).await?;
     let (topics, node) = match resource {
         _ if !confirmation.is_needed() || !(policy::is_affected(changes) || affects_history(changes)) => {
             return Ok(());
@@ -63,6 +66,30 @@ pub(super) async fn confirm(
     }
     previews.extend(hidden_losses(&of_broker, resource, changes).filter(|_| is_default));
     if previews.is_empty() { Ok(()) } else { confirmation.ask(&previews.concat()) }
+}
+
+/// Refuses a deletion of history below its level. During an upgrade, the change may go to a node of 0.4.0,
+/// which would store it without effect.
+async fn check_level(cluster: &mut Cluster, resource: &Resource, changes: &Changes) -> Result<(), Failure> {
+    let is_below = cluster.about().is_some_and(|about| {
+        let level = about.finalized_features.iter().find(|it| it.name.as_str() == HELIX_VERSION);
+        level.is_some_and(|it| i32::from(it.max_version_level) < i32::from(Level::SAFE_DEFAULTS.0))
+    });
+    let name = match resource {
+        Resource::Topic(name) if is_below && affects_history(changes) => name,
+        _ => return Ok(()),
+    };
+    let configs = cluster.visible_configs(name).await;
+    if configs.is_empty() || !deletes_history(&configs, changes) {
+        return Ok(());
+    }
+    let topics = cluster.topics(std::slice::from_ref(name)).await?;
+    let tiers: BTreeMap<_, DescribedTier> = cluster.reports(TIER_TAG, &Vec::from_iter(&topics)).await;
+    let is_tiered = configs.iter().any(|it| it.name == ENABLE && it.value.as_deref().is_some_and(is_true));
+    if is_tiered || !tiers.is_empty() {
+        return Err(Failure::new(format!("topic {name}: {}", deletion_needs_level())));
+    }
+    Ok(())
 }
 
 fn affects_history(changes: &Changes) -> bool {
@@ -125,13 +152,13 @@ async fn losses(
                 known.as_ref().and_then(|sizes| excess(sizes.get(&topic.name)?, max_bytes))
             }
             Removal::History => {
-                let reports: BTreeMap<_, TierReport> = cluster.reports(TIER_TAG, &[topic]).await;
-                let local_start = |key| reports.get(key).map(|it| &it.local_start);
+                let reports: BTreeMap<_, DescribedTier> = cluster.reports(TIER_TAG, &[topic]).await;
+                // Each later leader deletes what its own disk lacks, which may be more than this one lacks.
+                let uploaded_end = |key| reports.get(key).and_then(|it| it.uploaded_end.as_ref());
                 let lost: i64 =
-                    next.iter().map(|(key, end)| span((key, local_start(key).unwrap_or(end)))).sum();
+                    next.iter().map(|(key, end)| span((key, uploaded_end(key).unwrap_or(end)))).sum();
                 let all = counted(all, "record");
-                (lost > 0)
-                    .then(|| format!("This deletes up to {lost} of {all}: those that only the store has."))
+                (lost > 0).then(|| format!("This deletes up to {lost} of {all}: those that the store has."))
             }
             Removal::Superseded => {
                 Some(format!("Of {}, compaction keeps only the newest of each key.", counted(all, "record")))

@@ -30,7 +30,7 @@ pub(super) enum Removal {
     BeyondBytes(i64),
     Superseded,
     Tombstones,
-    /// The records that only the store has.
+    /// The records that the store has, because a disk may lack each of them.
     History,
     Unknown,
 }

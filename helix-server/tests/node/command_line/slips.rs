@@ -1,7 +1,8 @@
 //! Typos that would lose records, or store other ones.
 
 use super::terminal::Terminal;
-use crate::program::{Cluster, assert_has};
+use crate::program::{Cluster, assert_has, store};
+use crate::support::node::until;
 
 const OLD_AND_NEW: &str =
     "{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":5}\n{\"key\":\"k\",\"value\":\"new\"}\n";
@@ -38,6 +39,25 @@ async fn a_terminal_is_asked_before_a_setting_deletes_records() {
         terminal.type_keys("n\n");
         assert!(terminal.end().0, "{harmless}");
     }
+}
+
+/// Another replica may have dropped them from its disk, and deletes them once it leads.
+#[tokio::test]
+async fn a_terminal_is_asked_about_uploaded_records_that_the_leader_still_has() {
+    let (url, _folder) = store();
+    let store = format!("helix.remote.store={url}");
+    let cluster = Cluster::start(&[&store, "helix.levels.raise.after.ms=0"]).await;
+    cluster.run("topics create tiered -p 1 --config retention.ms=-1").ok();
+    cluster.run("configs set --topic tiered remote.storage.enable=true segment.ms=1").ok();
+    cluster.run_with("produce tiered", "a\nb\n").ok();
+    let described = || cluster.run("topics describe tiered --json").json().to_string();
+    until("the upload", async || described().contains("\"tiered_end\":2").then_some(())).await;
+    assert_has(described(), "\"local_start\":0");
+    let line = "configs set --topic tiered remote.storage.enable=false remote.log.delete.on.disable=true";
+    let mut terminal = Terminal::run(&Vec::from_iter(line.split(' ').chain(["-b", &cluster.node.kafka])));
+    assert_has(terminal.see("[y/N]"), "up to 2 of 2 records");
+    terminal.type_keys("n\n");
+    assert!(!terminal.end().0);
 }
 
 #[tokio::test]
