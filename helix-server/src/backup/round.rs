@@ -84,7 +84,7 @@ impl<'a> Saver<'a> {
         // Again, or the last manifest of a topic that was just deleted would lack its offsets.
         let listing = self.listing().await?.only(selects);
         self.follow_topics(&listing).await?;
-        self.manifest.access = access;
+        self.manifest.access = access.with_credentials_of(&self.manifest.access);
         self.manifest.topics.values_mut().for_each(|topic| offsets.update(topic));
         self.manifest.offsets_ms = offsets.errors.is_empty().then_some(begun_ms).or(self.manifest.offsets_ms);
         offsets.errors.into_iter().for_each(|error| self.shared.report(error));

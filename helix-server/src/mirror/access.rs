@@ -31,4 +31,17 @@ impl Access {
         site.side.check(response.error_code, None)?;
         Ok(Self { users: users.stored, acls: acls?, quotas: quotas::list(site).await? })
     }
+
+    /// Whether the credentials were read together with the rest. A cluster without an authorizer reveals none.
+    pub(crate) const fn has_current_credentials(&self) -> bool {
+        self.acls.is_some()
+    }
+
+    /// Gives the users whose credentials were not revealed those of an earlier reading.
+    pub(crate) fn with_credentials_of(mut self, earlier: &Self) -> Self {
+        for (name, credentials) in self.users.iter_mut().filter(|(_, it)| it.is_empty()) {
+            *credentials = earlier.users.get(name).cloned().unwrap_or_default();
+        }
+        self
+    }
 }

@@ -41,11 +41,23 @@ pub(super) async fn restore_users(
     is_dry_run: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Failure> {
-    let here = users::list(site).await?.stored;
-    for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.contains_key(*name)) {
+    let here = users::list(site).await?;
+    for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.stored.contains_key(*name)) {
         if credentials.is_empty() {
             warn(&format!("the backup lacks the password of user {name}: run `helix-server users set`"));
             continue;
+        }
+        if !saved.has_current_credentials() {
+            let fact =
+                format!("the password of user {name} is from an earlier round, and may have changed since");
+            // The backup of a cluster without an authorizer must be restorable into such a cluster.
+            if !here.is_super {
+                warn(&format!(
+                    "{fact}. Only a member of super.users can restore it: run `helix-server users set`"
+                ));
+                continue;
+            }
+            warn(&format!("{fact}: if so, run `helix-server users set`"));
         }
         match if is_dry_run { Ok(()) } else { users::alter(site, name, credentials, &[]).await } {
             Ok(()) => changes.push(added(format!("user {name}"), is_dry_run)),

@@ -195,7 +195,9 @@ fn summary(manifest: &Manifest, copied_bytes: u64) -> Change {
 
 /// Only a super user gets the credentials, and a cluster without an authorizer has none.
 fn missing_users(manifest: &Manifest) -> Option<String> {
-    let mut missing = manifest.access.users.iter().filter(|(_, credentials)| credentials.is_empty());
+    let access = &manifest.access;
+    let mut missing =
+        access.users.iter().filter(|(_, it)| it.is_empty() || !access.has_current_credentials());
     let ((name, _), others) = (missing.next()?, missing.count());
     let who = match others {
         0 => format!("user {name} is"),

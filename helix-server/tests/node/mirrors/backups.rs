@@ -171,6 +171,29 @@ async fn only_a_super_user_saves_and_restores_users() {
     open.run(&format!("backup run {url} --once --allow-missing-users {alice}")).ok();
 }
 
+#[tokio::test]
+async fn a_round_that_gets_no_passwords_keeps_those_of_the_round_before() {
+    let (secured, (url, _folder)) = (format!("{LOGINS}{RIGHTS}"), store());
+    let (mut old, new, open) =
+        tokio::join!(Server::started(&secured), Server::started(&secured), Server::started(LOGINS));
+    old.run("topics create orders").ok();
+    for user in ["bob", "gone"] {
+        old.run_with(&format!("users set {user}"), "secret").ok();
+    }
+    old.run(&format!("backup run {url} --once")).ok();
+    old.run("users delete gone").ok();
+    old.start(&format!("{LOGINS}authorizer.class.name=\n")).await;
+    assert_has(old.run(&format!("backup run {url} --once")).failure(), "user bob is not saved");
+
+    for (server, is_restored) in [(&new, true), (&open, false)] {
+        let restored = server.run(&format!("backup restore {url}"));
+        assert_has(&restored.errors, "the password of user bob is from an earlier round");
+        restored.ok();
+        let users = server.run("users list").ok();
+        assert_eq!((users.contains("bob"), users.contains("gone")), (is_restored, false), "{users}");
+    }
+}
+
 /// Every later release must read this archive.
 #[tokio::test]
 async fn a_backup_of_the_first_format_is_restored() {
