@@ -37,8 +37,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAST_READY_TIME: Duration = Duration::from_secs(2);
 /// A node whose disk has stalled for this long gives its groups nothing, whatever the others do.
 const USELESS_AFTER_MS: u64 = 30_000;
-/// A stop that follows a positive answer within this time relies on the nodes that the answer has counted.
-const PROMISE_LASTS: Duration = Duration::from_secs(5);
 
 /// Answers the question once the node belongs to a cluster.
 #[derive(Clone, Default)]
@@ -71,7 +69,9 @@ impl CanStop {
 
     /// Returns when this node, which was told to stop, has its turn or has waited long enough.
     pub(super) async fn wait_for_turn(&self, broker: &Broker, own: &ReadyClock) {
-        let promise = self.promise.lock().take().filter(|it| it.at.elapsed() < PROMISE_LASTS);
+        // A stop relies on the nodes that a positive answer has counted, for as long as a restart may take.
+        let lasts = Duration::from_millis(broker.config().stop_wait_ms);
+        let promise = self.promise.lock().take().filter(|it| it.at.elapsed() < lasts);
         turn::wait(broker, own, promise.map(|it| it.counted).unwrap_or_default()).await;
     }
 
