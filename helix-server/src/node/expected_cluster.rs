@@ -2,7 +2,7 @@
 //! file of `--cluster-id-file`. Both outlive the volume, so a blank one doesn't become a new cluster.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use tracing::warn;
@@ -47,7 +47,39 @@ pub(super) fn check(config: &ServerConfig, stored: Option<ClusterId>) -> Result<
         None if config.peers.is_empty() => advice_for_blank(config),
         None => None,
     };
-    problem.map_or(Ok(()), |it| Err(NodeError::UnexpectedDirectory(it)))
+    unfit_file(config).or(problem).map_or(Ok(()), |it| Err(NodeError::UnexpectedDirectory(it)))
+}
+
+/// Why `--cluster-id-file` would guard nothing, or would overwrite another file.
+fn unfit_file(config: &ServerConfig) -> Option<String> {
+    let path = config.cluster_id_file.as_deref()?;
+    if let Some(directory) = config.log_dirs().find(|it| resolved(path).starts_with(resolved(it))) {
+        return Some(format!(
+            "--cluster-id-file {} is inside the data directory {}, so it would be lost with that: choose a file \
+             on another volume",
+            path.display(),
+            directory.display()
+        ));
+    }
+    // `check` may run as a user who can't read the file.
+    let is_foreign =
+        path.exists() && (!path.is_file() || fs::read(path).is_ok_and(|it| !is_id_or_empty(&it)));
+    is_foreign.then(|| {
+        format!("--cluster-id-file {} exists, but holds no cluster's id: choose another path", path.display())
+    })
+}
+
+fn is_id_or_empty(contents: &[u8]) -> bool {
+    str::from_utf8(contents.trim_ascii())
+        .is_ok_and(|text| text.is_empty() || text.parse::<ClusterId>().is_ok())
+}
+
+/// An absolute path without links. Its end need not exist yet.
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let below = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
+    let real = path.ancestors().find_map(below);
+    real.unwrap_or(path)
 }
 
 fn mismatch(config: &ServerConfig, stored: ClusterId) -> Option<String> {
@@ -72,7 +104,8 @@ fn mismatch(config: &ServerConfig, stored: ClusterId) -> Option<String> {
 pub(super) fn remember(config: &ServerConfig, cluster: ClusterId) {
     let Some(path) = &config.cluster_id_file else { return };
     let text = cluster.to_string();
-    if remembered(config).is_none_or(|(_, stored)| stored != text)
+    // A file that can't be read may be another program's.
+    if remembered(config).is_none_or(|(_, stored)| stored != text && is_id_or_empty(stored.as_bytes()))
         && let Err(error) = replace(path, &text)
     {
         warn!(

@@ -49,6 +49,44 @@ async fn a_single_node_refuses_a_blank_or_foreign_volume_until_the_file_is_delet
     assert_refused("first", &[&first, &second, "mount the right volume"]);
 }
 
+#[test]
+fn the_file_is_outside_the_volume_and_replaces_no_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    fs::create_dir(root.join("volume")).unwrap();
+    std::os::unix::fs::symlink(root.join("volume"), root.join("link")).unwrap();
+    fs::write(root.join("other"), "precious=1\n").unwrap();
+    for (file, reason) in [
+        ("volume/id", "inside the data directory"),
+        ("link/below/id", "inside the data directory"),
+        ("other", "holds no cluster's id"),
+        (".", "holds no cluster's id"),
+    ] {
+        for arguments in [&["check"][..], &[]] {
+            let mut command = node(root, "volume", "1", arguments);
+            let (succeeded, text) = outcome(command.env("HELIX_PACKAGE_CLUSTER_ID_FILE", root.join(file)));
+            assert!(!succeeded && text.contains(reason), "{file}: {text}");
+        }
+    }
+    assert_eq!(fs::read_to_string(root.join("other")).unwrap(), "precious=1\n");
+}
+
+#[tokio::test]
+async fn a_blank_founder_that_joins_no_majority_asks_for_the_volumes() {
+    let directory = tempfile::tempdir().unwrap();
+    let peers = ["1", "2", "3"].map(|id| format!("{id}@{}", free_address())).join(",");
+    let start = |volume: &str, id: &str| {
+        Process::start(&mut node(directory.path(), &format!("{volume}-{id}"), id, &["--peers", &peers]))
+    };
+    let mut founders = ["1", "2", "3"].map(|id| start("first", id));
+    for founder in &mut founders {
+        cluster_of(founder).await;
+    }
+    drop(founders);
+    let (_kept, mut blank) = (start("first", "1"), ["2", "3"].map(|id| start("blank", id)));
+    blank[0].line(&["blank-2 is blank", "mount the volumes"]).await;
+}
+
 #[tokio::test]
 async fn blank_founders_wait_for_their_cluster() {
     let directory = tempfile::tempdir().unwrap();
