@@ -169,8 +169,8 @@ fn print_user(name: &str, hash: ScramHash) -> ExitCode {
 
 /// Finds what would keep a node from starting or from using its store. Returns warnings.
 fn check(config: &ServerConfig) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    node::check_files(&Env::real(), config)?;
-    let warnings = node::check_last_start(config)?;
+    let mut warnings = node::check_files(&Env::real(), config)?;
+    warnings.extend(node::check_last_start(config)?);
     node::check_directory(config)?;
     node::check_store(&Env::real(), config)?;
     Ok(warnings)

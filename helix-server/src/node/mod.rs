@@ -162,6 +162,7 @@ async fn run_node(
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;
     let security = Arc::new(Security::open(&config, unix_s(&env))?);
+    security.warnings().iter().for_each(|warning| warn!("{warning}"));
     let (shards, mailboxes) = new_shards(&config);
     let parts = new_parts(env, Arc::new(config), shards);
     parts.metrics.started(parts.env.unix_ms());
@@ -307,12 +308,12 @@ fn with_bound_ports(mut config: ServerConfig, sockets: &Sockets) -> Result<Serve
     Ok(config)
 }
 
-/// Reads the certificates and the users file, as a start with this configuration does.
+/// Reads the certificates and the users file, as a start with this configuration does. Returns warnings.
 ///
 /// # Errors
 /// If the node would refuse to start with them.
-pub fn check_files(env: &Env, config: &ServerConfig) -> Result<(), SecurityError> {
-    Security::open(config, unix_s(env)).map(drop)
+pub fn check_files(env: &Env, config: &ServerConfig) -> Result<Vec<String>, SecurityError> {
+    Security::open(config, unix_s(env)).map(|security| security.warnings())
 }
 
 /// Tries the store of tiered topics, if there is one. Blocks. A start doesn't need it.
@@ -489,7 +490,8 @@ async fn serve(
             _ = has_left.wait_for(|has_left| *has_left) => return Err(NodeError::Removed(engine.me.node)),
             registered = async {
                 replacing_disk::wait(parts, &engine, &services.broker).await;
-                registration.register(parts, &engine).await?;
+                let advice = replacing_disk::advice(parts, &engine, &services.broker);
+                registration.register(parts, &engine, advice.as_deref()).await?;
                 registration.note_start(&services.broker).await;
                 Ok::<_, NodeError>(())
             } => registered?,

@@ -87,14 +87,21 @@ impl Registration {
 
     /// Registers the node, and retries until the cluster accepts it. Then waits until the shards know the
     /// metadata up to that point: a replica that has missed a takeover must not get records from clients.
+    /// The log and the readiness show `advice` once an attempt has failed.
     ///
     /// # Errors
     /// If the cluster refuses the node.
-    pub(super) async fn register(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
+    pub(super) async fn register(
+        &self,
+        parts: &Parts,
+        engine: &Engine,
+        advice: Option<&str>,
+    ) -> Result<(), NodeError> {
         let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
         let mut is_current = engine.is_current.clone();
         loop {
-            self.submit_until_accepted(parts).await?;
+            self.submit_until_accepted(parts, advice).await?;
+            parts.obstacle.send_replace(None);
             // A forced recovery can lose the entry before it has reached this node.
             if let Ok(current) = timeout(ARRIVAL_TIMEOUT, is_current.wait_for(|is_current| *is_current)).await
             {
@@ -123,7 +130,7 @@ impl Registration {
         }
     }
 
-    async fn submit_until_accepted(&self, parts: &Parts) -> Result<(), NodeError> {
+    async fn submit_until_accepted(&self, parts: &Parts, advice: Option<&str>) -> Result<(), NodeError> {
         let mut least_level = self.least_level;
         loop {
             match self.submit(parts.image.load().levels().helix().max(least_level)).await {
@@ -140,7 +147,13 @@ impl Registration {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 Err(SubmitError::Refused(refused)) => return Err(NodeError::Refused(refused)),
-                Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
+                Err(error) => {
+                    info!(%error, "not registered with the cluster yet, trying again");
+                    if let Some(advice) = advice {
+                        warn!("{advice}");
+                        parts.obstacle.send_replace(Some(advice.to_owned()));
+                    }
+                }
             }
         }
     }

@@ -46,6 +46,20 @@ pub(super) async fn wait(parts: &Parts, engine: &Engine, broker: &Broker) {
     obstacle.send_replace(None);
 }
 
+/// What the operator can do if the blank disk of a founder can't register. Other nodes may be blank too.
+pub(super) fn advice(parts: &Parts, engine: &Engine, broker: &Broker) -> Option<String> {
+    let founded = &broker.parts.founded;
+    (founded.replica_of(engine.me.node).is_some() && !is_known(engine.me.replica, broker)).then(|| {
+        format!(
+            "the data directory {} is blank, but this node had another disk in cluster {}, and a majority of its \
+             nodes must run with their data: start them, or stop the blank nodes and mount the volumes. If those \
+             are lost, run `helix-server cluster recover` on a node that has data",
+            parts.config.data_dir.display(),
+            founded.cluster
+        )
+    })
+}
+
 /// Whether the cluster has seen this disk before. A disk that comes back need not wait: it brings its data.
 fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
     // A disk gets metadata only after it has registered. Its image may still be empty, without a checkpoint.

@@ -19,6 +19,9 @@ use crate::config::listeners::TlsFiles;
 /// How often the files are read again.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A warning names this many certificates of a truststore.
+const MAX_NAMED_CERTIFICATES: usize = 10;
+
 /// The port for other nodes, in messages and metrics.
 const PEERS: &str = "PEERS";
 /// The HTTP address.
@@ -121,6 +124,24 @@ impl Security {
         let http = http.transpose();
         let http = http.map_err(|source| SecurityError::Tls { listener: HTTP.to_owned(), source })?;
         Ok(Self { listeners, users, peers: peers.map(Arc::new), http: http.map(Arc::new) })
+    }
+
+    /// Names the listed certificates that 0.4.0 took for authorities. Only the operator knows whether they have
+    /// signed those of clients.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let warning = |listener: &Arc<ListenerSecurity>| {
+            let mut subjects = Some(listener.tls.as_ref()?.non_authorities()).filter(|it| !it.is_empty())?;
+            let more = if subjects.len() > MAX_NAMED_CERTIFICATES { "; ..." } else { "" };
+            subjects.truncate(MAX_NAMED_CERTIFICATES);
+            Some(format!(
+                "listener {}: the truststore lists certificates that are no authorities, so each logs in as itself \
+                 alone: {}{more}. If one has signed the certificates of clients, those are refused: reissue it with \
+                 the same key and subject, basicConstraints=CA:TRUE and keyUsage=keyCertSign",
+                listener.name,
+                subjects.join("; ")
+            ))
+        };
+        self.listeners.iter().filter_map(warning).collect()
     }
 
     /// A disk that has joined an existing cluster can't know whether that has ignored the users of

@@ -138,12 +138,18 @@ impl<T> Followed<T> {
     }
 }
 
-/// A configuration, and when its certificate expires, in seconds since 1970.
-type Expiring = (Arc<ServerConfig>, u64);
+/// What a listener makes of its files.
+struct Served {
+    config: Arc<ServerConfig>,
+    /// When its certificate expires, in seconds since 1970.
+    expires_s: u64,
+    /// The subjects of the certificates in its truststore that are no authorities.
+    non_authorities: Vec<String>,
+}
 
 /// The certificate of a listener, and how it checks those of clients.
 #[derive(Debug)]
-pub struct TlsIdentity(Followed<Expiring>);
+pub struct TlsIdentity(Followed<Served>);
 
 impl TlsIdentity {
     /// Reads the files.
@@ -160,20 +166,30 @@ impl TlsIdentity {
         passwords: StorePasswords,
         now_s: u64,
     ) -> Result<Self, TlsError> {
-        let make = |files: &TlsFiles, contents: &Contents, now_s| {
-            server_config(files, contents, now_s).map(|(config, expires_s)| (Arc::new(config), expires_s))
+        let make = |files: &TlsFiles, contents: &Contents, now_s| -> Result<Served, TlsError> {
+            let (config, expires_s) = server_config(files, contents, now_s)?;
+            let store = contents.authorities.as_ref().map(|_| truststore(files, contents)).transpose()?;
+            let listed = store.iter().flat_map(Truststore::non_authorities);
+            let non_authorities =
+                listed.map(|it| subject(it).unwrap_or_else(|| "unknown".to_owned())).collect();
+            Ok(Served { config: Arc::new(config), expires_s, non_authorities })
         };
         Followed::open(files, passwords, now_s, make).map(Self)
     }
 
     /// The configuration for new connections.
     pub fn config(&self) -> Arc<ServerConfig> {
-        self.0.get(|(config, _)| Arc::clone(config))
+        self.0.get(|it| Arc::clone(&it.config))
     }
 
     /// When the certificate expires, in seconds since 1970.
     pub fn expires_s(&self) -> u64 {
-        self.0.get(|(_, expires_s)| *expires_s)
+        self.0.get(|it| it.expires_s)
+    }
+
+    /// The subjects of the certificates in the truststore that vouch for no others.
+    pub(super) fn non_authorities(&self) -> Vec<String> {
+        self.0.get(|it| it.non_authorities.clone())
     }
 
     /// Reads the files again. After an error, the earlier ones stay in force. Returns whether they changed.

@@ -59,6 +59,11 @@ impl Truststore {
         self.authorities.is_empty() && self.others.is_empty()
     }
 
+    /// The listed certificates that vouch for themselves alone.
+    pub(super) fn non_authorities(&self) -> &[CertificateDer<'static>] {
+        &self.others
+    }
+
     /// Checks the certificates of servers.
     pub(crate) fn for_servers(self, checks_names: bool) -> Arc<dyn ServerCertVerifier> {
         Arc::new(ServerVerifier { store: self, checks_names })

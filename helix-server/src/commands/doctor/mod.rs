@@ -39,12 +39,14 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
     if findings.is_empty() {
         findings.push(Finding::ok("configuration", "valid".to_owned()));
     }
-    if let Err(error) = node::check_files(&Env::real(), config) {
-        findings.push(Finding::problem(
+    match node::check_files(&Env::real(), config) {
+        Ok(warnings) => findings
+            .extend(warnings.into_iter().map(|it| Finding::warning("security", it, "check the truststore"))),
+        Err(error) => findings.push(Finding::problem(
             "security",
             error.to_string(),
             "the node does not start with this file",
-        ));
+        )),
     }
     match node::check_last_start(config) {
         Ok(warnings) => {

@@ -191,7 +191,10 @@ async fn only_the_authorities_of_a_truststore_vouch_for_others() {
         server.run("topics list")
     };
     list(&server, &["old-root", "old-client", "bob"]);
-    server.start(&CERTIFICATES.replacen("=tls", "=node.pem", 1).replace("=tls", "=listed")).await;
+    let settings = CERTIFICATES.replacen("=tls", "=node.pem", 1).replace("=tls", "=listed");
+    let warning = "each logs in as itself alone: CN=old-client; CN=bob. ";
+    assert!(server.check(&settings).ok().contains(warning));
+    server.start(&settings).await;
     connects(&server, "bob").ok();
     connects(&server, "by-old-root").ok();
     connects(&server, "by-bob").error();
