@@ -46,7 +46,7 @@ names. An empty variable counts as missing, so use the file or `--set` for an em
 
 | it had | it needs |
 |--|--|
-| enforced ACLs | `authorizer.class.name=`, with an empty value |
+| enforced ACLs | `authorizer.class.name=`, with an empty value, and no `super.users` |
 | a listener with logins or client certificates | `listeners`, and for that listener its protocol or `ssl.client.auth` |
 | a listener with TLS | `listeners` |
 | a listener's `ssl.principal.mapping.rules`, or its own `ssl.truststore.location` | that property |

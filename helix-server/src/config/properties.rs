@@ -1113,7 +1113,9 @@ impl BrokerConfig {
         self.sign_on().check(has_authorizer, has_authorizer && !self.allow_everyone_if_no_acl_found)?;
         if !self.authorizer.is_on() && !self.super_users.is_empty() {
             return Err(
-                "super.users restricts nobody without authorizer.class.name: set both or none".to_owned()
+                "super.users restricts nobody without authorizer.class.name: name an authorizer. To turn ACLs off, \
+                 remove super.users too"
+                    .to_owned(),
             );
         }
         if self.authorizer.is_on()
