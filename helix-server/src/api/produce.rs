@@ -23,7 +23,7 @@ use super::leader_endpoints::leader_endpoints;
 use super::produce_check::Admission;
 use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
-use super::produce_replica::{Source, Taker, steered};
+use super::produce_replica::{Source, Steering, Taker, steered};
 use super::produce_time;
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
@@ -41,10 +41,10 @@ use crate::env::relay::Gathering;
 use crate::ops::metrics::RequestKind;
 use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
-    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Role, Steered, append_replies_to,
+    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Order, Role, append_replies_to,
 };
 use crate::partition::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
-use crate::partition::producers::{Origin, SentBatch};
+use crate::partition::producers::{Line, Origin, SentBatch};
 use crate::partition::slices::SMALL_CHUNK_BYTES;
 use crate::partition::transactions::TransactionRefusal;
 use crate::security::acl::{Operation, ResourceKind};
@@ -101,8 +101,9 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
             }));
         }
         let admission = Admission::new(request.permits, request.hold_until);
+        let timeout = timeout(&services.broker, &decoded);
         let steered =
-            steered(&services.broker, &request.session, timeout(&services.broker, &decoded), request.reading);
+            steered(&services.broker, &request.session, timeout, request.reading, &request.pace.line);
         let answer = append(services, request.session, decoded, version, admission, backlog, steered).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {
@@ -160,7 +161,7 @@ async fn append(
     version: i16,
     admission: Admission,
     mut backlog: Option<Permit>,
-    steered: Option<Steered>,
+    steered: Option<Steering>,
 ) -> impl Future<Output = Answer> + Send + 'static {
     let broker = Arc::clone(&services.broker);
     let timeout = timeout(&broker, &request);
@@ -187,9 +188,15 @@ async fn append(
         false => Err(AppendError::Overloaded),
     };
     let count = if role.is_ok() { ready.len() } else { 0 };
+    let (steered, line) = steered.map(|it| (it.request, it.line)).unzip();
+    if let Some(line) = &line {
+        for (group, _) in shape.errors(&[]).filter(|(_, error)| *error == Some(&AppendError::NotLeader)) {
+            line.fail(group);
+        }
+    }
     let (replies, outcome) = append_replies_to(source.arrival, steered, count, admission.permits);
     match role {
-        Ok(role) => pass_on(&services, ready, replies, role, acks),
+        Ok(role) => pass_on(&services, ready, replies, role, acks, line.as_ref()),
         Err(error) => {
             ready.iter().for_each(|one| source.note_refusal(&one.taker, SentBatch::of(one.batch.header())));
             shape.refuse_all(&error);
@@ -197,6 +204,13 @@ async fn append(
     }
     async move {
         let results = outcome.wait(timeout).await;
+        if let Some(line) = line {
+            let failed: Vec<_> =
+                shape.errors(&results).filter_map(|(group, error)| error.map(|_| group)).collect();
+            for group in failed {
+                line.until_reportable(group).await;
+            }
+        }
         drop(backlog);
         shape.count_requests(&broker, &results);
         if acks == Acks::None {
@@ -210,7 +224,14 @@ async fn append(
 }
 
 /// Sends the batches on their way to the leaders' shards.
-fn pass_on(services: &Services, ready: Vec<Ready>, replies: Vec<AppendReply>, role: Role, acks: Acks) {
+fn pass_on(
+    services: &Services,
+    ready: Vec<Ready>,
+    replies: Vec<AppendReply>,
+    role: Role,
+    acks: Acks,
+    line: Option<&Arc<Line>>,
+) {
     let _gathering = Gathering::begin();
     let mut request_bytes = Some(ready.iter().map(|one| one.batch.total_bytes()).sum());
     for (Ready { topic, taker, batch, .. }, reply) in ready.into_iter().zip(replies) {
@@ -222,9 +243,19 @@ fn pass_on(services: &Services, ready: Vec<Ready>, replies: Vec<AppendReply>, ro
         let Taker { view, is_forwarded, origin, epoch } = taker;
         // While a batch waits for the store, its transaction may end under another leader.
         let leader_epoch = (!is_forwarded).then_some(epoch);
-        let (reply, pending) = (reply.with_origin(origin), view.add_pending(batch.total_bytes()));
-        let request = AppendRequest { group: view.group, batch, role, acks, leader_epoch, reply, pending };
         let is_shared = shared_objects::is_enabled(&topic.configs);
+        // Sequences keep the order of other batches. With `acks=0`, none is repeated.
+        let line = line.filter(|_| is_shared && !batch.header().has_producer_id() && acks != Acks::None);
+        let turn = line
+            .zip(reply.transit())
+            .map(|(it, way)| it.join(view.group, reply.arrival().request, way.since));
+        if matches!(turn, Some(None)) {
+            reply.send(Err(AppendError::NotLeader));
+            continue;
+        }
+        let reply = reply.with_origin(origin).with_order(turn.flatten().map(Order::Own));
+        let pending = view.add_pending(batch.total_bytes());
+        let request = AppendRequest { group: view.group, batch, role, acks, leader_epoch, reply, pending };
         services.broker.produce(Produced { request, is_forwarded }, is_shared, &mut request_bytes);
     }
 }
@@ -430,15 +461,20 @@ impl Shape {
         }
     }
 
+    /// The known partitions, and their errors as far as they are decided.
+    fn errors<'a>(
+        &'a self,
+        results: &'a [AppendResult],
+    ) -> impl Iterator<Item = (GroupId, Option<&'a AppendError>)> {
+        self.topics.iter().flat_map(|(_, _, places)| places).filter_map(|(_, place)| match place {
+            Place::Decided(error, group) => Some(((*group)?, Some(error))),
+            Place::Slot(slot, group) => Some((*group, results.get(*slot).and_then(|it| it.as_ref().err()))),
+        })
+    }
+
     fn count_requests(&self, broker: &Broker, results: &[AppendResult]) {
-        for (_, place) in self.topics.iter().flat_map(|(_, _, places)| places) {
-            let (group, error) = match place {
-                Place::Decided(error, group) => (*group, Some(error)),
-                Place::Slot(slot, group) => {
-                    (Some(*group), results.get(*slot).and_then(|it| it.as_ref().err()))
-                }
-            };
-            if let Some(view) = group.and_then(|group| broker.partition(group)) {
+        for (group, error) in self.errors(results) {
+            if let Some(view) = broker.partition(group) {
                 let has_failed = error.is_some_and(|error| !matches!(error, AppendError::NotLeader));
                 view.requests().count(RequestKind::Produce, has_failed);
             }

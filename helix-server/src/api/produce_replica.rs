@@ -14,7 +14,7 @@ use crate::broker::via_store::UNREAD_TIME;
 use crate::broker::{Broker, steering};
 use crate::controller::image::TopicImage;
 use crate::partition::append_request::{AppendError, Steered, WaitingClient};
-use crate::partition::producers::{Arrival, Origin, Route, SentBatch, Transit};
+use crate::partition::producers::{Arrival, Line, Origin, Route, SentBatch, Transit};
 use crate::partition::view::PartitionView;
 use crate::watch;
 
@@ -36,13 +36,20 @@ pub(super) struct Taker {
     pub(super) epoch: i32,
 }
 
+/// A request of a producer that names its rack, and the line of its connection.
+pub(super) struct Steering {
+    pub(super) request: Steered,
+    pub(super) line: Arc<Line>,
+}
+
 /// Begins the way of a request that has just been read, if its client names a rack.
 pub(super) fn steered(
     broker: &Broker,
     session: &Session,
     timeout: Duration,
     reading: watch::Receiver<()>,
-) -> Option<Steered> {
+    line: &Arc<Line>,
+) -> Option<Steering> {
     steering::names_rack(&session.client_id).then(|| {
         // All nodes and releases must get the same hash.
         let mut client = SipHasher13::new();
@@ -51,7 +58,8 @@ pub(super) fn steered(
         let route = Route { client: client.finish(), node: broker.node(), connection: session.connection };
         let now = Instant::now();
         let transit = Transit { route, since: now.checked_sub(UNREAD_TIME).unwrap_or(now), expires: None };
-        Steered { transit, client: Some(WaitingClient { timeout, reading }) }
+        let request = Steered { transit, client: Some(WaitingClient { timeout, reading }) };
+        Steering { request, line: Arc::clone(line) }
     })
 }
 

@@ -1,5 +1,6 @@
 //! How a client uses its connection: whether it takes its responses promptly, and when it sends requests.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 use super::redirects::Redirects;
 use super::store_wait::{LastFetch, StoreWait};
 use crate::partition::consumers::ConsumerId;
+use crate::partition::producers::Line;
 
 /// A client is slow if a write takes this long.
 const SLOW_WRITE: Duration = Duration::from_millis(500);
@@ -39,6 +41,7 @@ pub(crate) struct ReadingPace {
     last_fetch: Mutex<Option<LastFetch>>,
     fetch_window_bytes: AtomicUsize,
     pub(super) redirects: Mutex<Redirects>,
+    pub(crate) line: Arc<Line>,
 }
 
 impl Default for ReadingPace {
@@ -50,6 +53,7 @@ impl Default for ReadingPace {
             last_fetch: Mutex::default(),
             fetch_window_bytes: AtomicUsize::new(FIRST_FETCH_BYTES),
             redirects: Mutex::default(),
+            line: Arc::default(),
         }
     }
 }

@@ -62,6 +62,8 @@ pub struct ServerConfig {
     pub provenance: Provenance,
     /// The feature levels that this node supports. Tests lower them to get a node of an earlier release.
     pub levels: SupportedLevels,
+    /// The highest version of the messages between nodes. Only tests set it, for the same purpose.
+    pub highest_protocol: Option<u16>,
     /// The sizes in which compacted records are stored. Tests lower them.
     pub head_sizes: HeadSizes,
 }
@@ -436,6 +438,7 @@ impl RawSettings {
             broker,
             provenance,
             levels: SupportedLevels::default(),
+            highest_protocol: None,
             head_sizes: HeadSizes::default(),
         })
     }

@@ -302,7 +302,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             if self.responses.send(pending).await.is_err() {
                 return Ok(());
             }
-            if self.closing {
+            if self.closing || self.pace.line.must_end() {
                 // The writer has gone if this fails.
                 let _ = self.responses.send(ready(Outcome::Close)).await;
                 return Ok(());

@@ -18,7 +18,7 @@ use crate::env::{Env, Job, PeerListener};
 use crate::founding;
 use crate::ids::{ClusterId, NodeId};
 use crate::node::parts::Parts;
-use crate::peers::hello::{Abilities, Identity, Introduction};
+use crate::peers::hello::{Abilities, Identity, Introduction, Protocol};
 use crate::peers::{HeartbeatTiming, PeerLimits, PeersHandle, PeersOptions};
 use crate::security::peer_tls::PeerTls;
 
@@ -132,7 +132,10 @@ fn peer_options(
     PeersOptions {
         me: identity(state, state.founding.founded().map(|record| record.cluster)),
         about: Introduction {
-            abilities: Abilities::with_levels(parts.config.levels.clone()),
+            abilities: Abilities {
+                highest: parts.config.highest_protocol.map_or(Protocol::NEWEST, Protocol),
+                ..Abilities::with_levels(parts.config.levels.clone())
+            },
             process: parts.process,
             mark: state.mark,
         },

@@ -136,13 +136,15 @@ impl Partition {
         (in_sync < required).then_some(AppendError::NotEnoughReplicas { in_sync, required })
     }
 
-    /// Whether a steered producer may have given a batch up, and written later ones.
+    /// Whether a steered producer may have given a batch up, and written later ones, or must first repeat an
+    /// earlier one.
     fn is_late(&mut self, request: &AppendRequest, now: Instant) -> bool {
         let transit = request.reply.transit().filter(|_| !planted("forwarded-at-any-age"));
         let Some(transit) = transit else { return false };
         // Sequences keep the order of other batches. With `acks=0`, a refusal would lose the batch.
         let may_overtake = !request.batch.header().has_producer_id() && request.acks != Acks::None;
         transit.expires.is_some_and(|it| it <= now)
+            || request.reply.link().is_some_and(|link| self.producers.routes.has_gap(transit.route, link))
             || (may_overtake && self.producers.routes.is_overtaken(transit, now))
     }
 
@@ -161,7 +163,12 @@ impl Partition {
         match request.role {
             Role::Marker(marker) => self.decide_marker(request, marker, entry),
             _ if header.has_producer_id() => self.decide_of_producer(request, &header, entry, now),
-            _ => self.append(request, &header, entry),
+            _ => {
+                if let Some((transit, link)) = request.reply.transit().zip(request.reply.link()) {
+                    self.producers.routes.note_appended(transit.route, link);
+                }
+                self.append(request, &header, entry);
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::budget::{Budget, Permit};
 use crate::partition::batch::{BatchError, Marker, ValidBatch};
-use crate::partition::producers::{Arrival, Origin, SequenceError, Transit};
+use crate::partition::producers::{Arrival, Fate, Link, Origin, SequenceError, Transit, Turn};
 use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::partition::view::PendingBytes;
 use crate::watch;
@@ -182,7 +182,16 @@ pub struct AppendReply {
     collector: Arc<Collector>,
     slot: usize,
     origin: Origin,
+    order: Option<Box<Order>>,
     sent: bool,
+}
+
+/// The place of a steered producer's batch that has no sequence.
+#[derive(Debug)]
+pub(crate) enum Order {
+    /// This node has the producer's connection.
+    Own(Turn),
+    Forwarded(Link),
 }
 
 /// What a request holds of the node's budgets.
@@ -221,8 +230,13 @@ pub(crate) fn append_replies_to(
     if count == 0 {
         collector.state.lock().finish();
     }
-    let reply =
-        |slot| AppendReply { collector: Arc::clone(&collector), slot, origin: Origin::Direct, sent: false };
+    let reply = |slot| AppendReply {
+        collector: Arc::clone(&collector),
+        slot,
+        origin: Origin::Direct,
+        order: None,
+        sent: false,
+    };
     let replies = (0..count).map(reply).collect();
     (replies, AppendOutcome { collector, done })
 }
@@ -279,6 +293,25 @@ impl AppendReply {
         self
     }
 
+    pub(crate) fn with_order(mut self, order: Option<Order>) -> Self {
+        self.order = order.map(Box::new);
+        self
+    }
+
+    pub(crate) fn turn(&self) -> Option<&Turn> {
+        match self.order.as_deref()? {
+            Order::Own(turn) => Some(turn),
+            Order::Forwarded(_) => None,
+        }
+    }
+
+    pub(crate) fn link(&self) -> Option<Link> {
+        self.order.as_deref().map(|order| match order {
+            Order::Own(turn) => turn.link,
+            Order::Forwarded(link) => *link,
+        })
+    }
+
     /// The permits of the whole request.
     pub(crate) fn permits(&self) -> RequestPermits {
         RequestPermits(Arc::clone(&self.collector))
@@ -291,6 +324,13 @@ impl AppendReply {
 
     fn deliver(&mut self, result: AppendResult) {
         self.sent = true;
+        if let Some(Order::Own(turn)) = self.order.take().map(|it| *it) {
+            turn.end(match result {
+                Ok(_) => Fate::Appended,
+                Err(AppendError::NotLeader | AppendError::Timeout | AppendError::Overloaded) => Fate::Failed,
+                Err(_) => Fate::Refused,
+            });
+        }
         let mut state = self.collector.state.lock();
         if state.done.is_none() {
             return;

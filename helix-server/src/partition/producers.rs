@@ -6,6 +6,7 @@
 //! once, when the batch is appended.
 
 mod codec;
+mod line;
 mod refusals;
 mod repeats;
 mod routes;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub use self::codec::ProducerCodecError;
+pub(crate) use self::line::{Fate, Line, Link, Turn};
 pub(crate) use self::refusals::Arrival;
 pub use self::refusals::{Refusals, SentBatch};
 pub(crate) use self::repeats::{Origin, Repeats};

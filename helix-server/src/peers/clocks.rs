@@ -34,13 +34,25 @@ pub(crate) struct Heard {
     pub(crate) at: Instant,
 }
 
-/// The recent heartbeats of each disk, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Clocks(BTreeMap<ReplicaId, VecDeque<Heard>>);
+struct History {
+    /// The recent heartbeats, the oldest first.
+    recent: VecDeque<Heard>,
+    /// The end and the length of each silence that was longer than all later ones.
+    silences: Vec<(Instant, Duration)>,
+}
+
+/// The heartbeats of each disk.
+#[derive(Debug, Default)]
+pub(crate) struct Clocks(BTreeMap<ReplicaId, History>);
 
 impl Clocks {
     pub(crate) fn note(&mut self, disk: ReplicaId, heard: Heard) {
-        let recent = self.0.entry(disk).or_default();
+        let History { recent, silences } = self.0.entry(disk).or_default();
+        if let Some(length) = recent.back().map(|last| heard.at - last.at) {
+            silences.retain(|(_, earlier)| *earlier > length);
+            silences.push((heard.at, length));
+        }
         recent.push_back(heard);
         // The last heartbeat before a silence stays, because it shows how long that was.
         while recent.get(1).is_some_and(|next| heard.at - next.at > KEPT_TIME) {
@@ -50,15 +62,15 @@ impl Clocks {
 
     /// The last heartbeat that had arrived by this time.
     pub(crate) fn heard_by(&self, disk: ReplicaId, time: Instant) -> Option<Heard> {
-        let recent = self.0.get(&disk)?;
+        let recent = &self.0.get(&disk)?.recent;
         recent.get(recent.partition_point(|it| it.at <= time).checked_sub(1)?).copied()
     }
 
     /// The longest time without a heartbeat that has ended `within` this time before `now`, or still lasts.
     pub(crate) fn longest_silence(&self, disk: ReplicaId, within: Duration, now: Instant) -> Duration {
-        let arrivals = self.0.get(&disk).into_iter().flatten().rev().map(|it| it.at);
-        let ends = [now].into_iter().chain(arrivals.clone()).take_while(|end| now - *end <= within);
-        ends.zip(arrivals).map(|(end, start)| end - start).max().unwrap_or(Duration::MAX)
+        let Some(History { recent, silences }) = self.0.get(&disk) else { return Duration::MAX };
+        let ended = silences.iter().find(|(end, _)| now - *end <= within).map(|(_, length)| *length);
+        recent.back().map_or(Duration::MAX, |last| (now - last.at).max(ended.unwrap_or_default()))
     }
 }
 
@@ -97,5 +109,14 @@ mod tests {
             [5, 1, 20]
         );
         assert_eq!(longest(ReplicaId(8), 3, 10), Duration::MAX);
+    }
+
+    #[test]
+    fn a_silence_is_known_for_longer_than_its_heartbeats() {
+        let start = Instant::now();
+        let clocks = heard_at(start, &Vec::from_iter([1].into_iter().chain(6..=100)));
+        let now = start + Duration::from_secs(100);
+        let longest = |within| clocks.longest_silence(DISK, Duration::from_secs(within), now).as_secs();
+        assert_eq!([93, 94].map(longest), [1, 5]);
     }
 }

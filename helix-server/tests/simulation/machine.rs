@@ -23,6 +23,7 @@ use helix_server::ops::force_election::{RecoverRequest, Selection};
 use helix_server::ops::http::{ClusterHandler, HttpState, RecoveryHandler};
 use helix_server::ops::metrics::Metrics;
 use helix_server::ops::readiness::ReadinessCheck;
+use helix_server::peers::hello::Protocol;
 use helix_server::security::listener::Security;
 use helix_server::watch;
 use helix_wal::disk::{Crash, Disk, FaultyDisk};
@@ -665,6 +666,12 @@ impl Machine {
     /// Whether an earlier release is installed.
     pub(crate) fn is_old_release(&self) -> bool {
         self.config.levels.newest() < Level::NEWEST
+    }
+
+    /// From its next start on, the node knows no later messages.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) const fn limit_protocol(&mut self, highest: Protocol) {
+        self.config.highest_protocol = Some(highest.0);
     }
 
     /// Installs the release with this newest feature level. The next start runs it.

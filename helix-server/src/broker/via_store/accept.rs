@@ -12,7 +12,7 @@ use super::share::REFERENCE_LIFETIME;
 use crate::broker::Broker;
 use crate::broker::user_calls::Caller;
 use crate::ids::NodeId;
-use crate::partition::append_request::{AppendError, AppendRequest, Role, Steered, append_replies_to};
+use crate::partition::append_request::{AppendError, AppendRequest, Order, Role, Steered, append_replies_to};
 use crate::partition::batch::ValidBatch;
 use crate::partition::producers::{Arrival, Origin, Route, Transit};
 use crate::partition::reference::Downloaded;
@@ -35,7 +35,7 @@ impl Broker {
             return self.parts.user_calls.respond(&caller, Ok(call::encode_results(refusals)));
         }
         let steered = transit.flatten().map(|transit| Steered { transit, client: None });
-        let (image, mut terms) = (self.image(), validity.into_iter().flat_map(|it| it.terms));
+        let (image, mut places) = (self.image(), validity.into_iter().flat_map(|it| it.batches));
         // A call can't wait for memory, because it would hold up the other messages of its node.
         let bytes = batches.list.iter().map(|it| it.tail_bytes as usize + BATCH_OVERHEAD_BYTES).sum();
         let permit = self.budgets().forwarded_bytes.try_acquire(bytes);
@@ -43,7 +43,9 @@ impl Broker {
         let (replies, outcome) =
             append_replies_to(Arrival::default(), steered, tails.len(), Vec::from_iter(permit));
         for ((forwarded, tail), reply) in batches.list.iter().zip(tails).zip(replies) {
-            let leader_epoch = terms.next().map(|term| image.epoch_numbering(forwarded.group).epoch_of(term));
+            let (term, link) = places.next().unzip();
+            let leader_epoch = term.map(|term| image.epoch_numbering(forwarded.group).epoch_of(term));
+            let reply = reply.with_order(link.flatten().map(Order::Forwarded));
             if forwarded.is_repeat {
                 self.env().show_path("forwarded_repeat");
             }

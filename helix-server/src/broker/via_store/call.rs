@@ -7,7 +7,7 @@ use helix_raft::{GroupId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::partition::append_request::{Acks, AppendError, AppendResult, Appended};
-use crate::partition::producers::SequenceError;
+use crate::partition::producers::{Link, SequenceError};
 use crate::partition::reference::{Downloaded, ObjectId, Reference};
 use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::peers::clocks::Moment;
@@ -27,8 +27,8 @@ pub(super) struct Validity {
     /// The follower had not read the request yet.
     pub(super) since: Moment,
     pub(super) expires: Moment,
-    /// For each batch, the only term in which it may be appended.
-    pub(super) terms: Vec<Term>,
+    /// For each batch, the only term in which it may be appended, and its place if it has no sequence.
+    pub(super) batches: Vec<(Term, Option<Link>)>,
 }
 
 /// A batch that the follower has validated.
@@ -111,7 +111,7 @@ pub(super) fn decode(call: &[u8]) -> Option<(Option<Validity>, Batches, Tails<'_
         (_, rest) => (None, rest),
     };
     let (batches, mut rest) = postcard::take_from_bytes::<Batches>(rest).ok()?;
-    if validity.as_ref().is_some_and(|it| it.terms.len() != batches.list.len()) {
+    if validity.as_ref().is_some_and(|it| it.batches.len() != batches.list.len()) {
         return None;
     }
     let tail_of = |batch: &Forwarded| match batch.has_tail {
@@ -194,7 +194,8 @@ mod tests {
 
     fn validity(batches: usize) -> Validity {
         let [since, expires] = [10, 20].map(|ms| Moment { process: helix_raft::Incarnation(6), ms });
-        Validity { client: 4, connection: 5, since, expires, terms: vec![Term(8); batches] }
+        let batches = vec![(Term(8), Some(Link { number: 12, after: Some(11) })); batches];
+        Validity { client: 4, connection: 5, since, expires, batches }
     }
 
     #[test]
@@ -203,7 +204,7 @@ mod tests {
         let call = encode(None, &batches, &["ab".into()]);
         assert_eq!(call[..], [2, 0, 1, 7, 2, 0, 1, 1, 9, 2, 0, 1, b'a', b'b']);
         let expiring = encode(Some(&validity(1)), &batches, &["ab".into()]);
-        assert_eq!(expiring[..], [&[3, 4, 5, 6, 10, 6, 20, 1, 8], &call[1..]].concat());
+        assert_eq!(expiring[..], [&[3, 4, 5, 6, 10, 6, 20, 1, 8, 1, 12, 1, 11], &call[1..]].concat());
         let appended = Appended { base_offset: 3, log_append_time_ms: -1, log_start_offset: 0 };
         let results =
             vec![Ok(appended), Err(SequenceError::AfterRejection.into()), Err(AppendError::Timeout)];

@@ -106,23 +106,34 @@ impl Broker {
         let (transit, lifetime) = (first.reply.transit()?, self.lifetime(leader, first));
         // A later reading would make a request look young that has waited in a paused or cut-off node.
         let heard = cluster.heard_by(leader, transit.since)?;
-        // During a silence, the producer may have written to an earlier leader, of which this one knows nothing.
-        if transit.since - heard.at >= self.long_silence() || now >= heard.at + lifetime {
+        if now >= heard.at + lifetime || self.may_have_moved(leader, call) {
             return None;
         }
+        // The leader's clock may run a little slower.
+        let expired = heard.at + lifetime + lifetime / 16;
         if cluster.protocol_with(leader) < Protocol::SAFE_DEFAULTS {
-            // A leader of 0.4.0 takes a call at any age.
-            return Some((None, now + self.config().commit_timeout()));
+            // A leader of 0.4.0 takes a call at any age, so no wait would be long enough. This node can't decline
+            // to stand in, because nodes of 0.4.0 would send the producer back to it.
+            return Some((None, expired));
         }
+        let places = call.terms.iter().zip(&call.batches);
         let validity = Validity {
             client: transit.route.client,
             connection: transit.route.connection,
             since: heard.moment,
             expires: heard.moment.after(lifetime),
-            terms: call.terms.iter().map(|(_, term)| *term).collect(),
+            batches: places.map(|((_, term), batch)| (*term, batch.reply.link())).collect(),
         };
-        // The leader's clock may run a little slower.
-        Some((Some(validity), heard.at + lifetime + lifetime / 16))
+        Some((Some(validity), expired))
+    }
+
+    /// Whether the leader has been silent since a producer without idempotence last showed that it uses its
+    /// connection. It may have been cut off from this node too, and its request may arrive at any later time. The
+    /// leader can't judge that, because the producer may have written to an earlier one.
+    fn may_have_moved(&self, leader: NodeId, call: &Call) -> bool {
+        call.batches.iter().find_map(|it| it.reply.turn()).is_some_and(|turn| {
+            self.parts.cluster.longest_silence(leader, turn.confirmed().elapsed()) >= self.long_silence()
+        })
     }
 
     /// The time for a request's wait in this node, and its way to the leader. On a crowded link it grows with the

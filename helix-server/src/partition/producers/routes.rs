@@ -1,8 +1,9 @@
-//! Refuses the batches that a steered producer has left behind at another node. Pure.
+//! Refuses the batches that a steered producer has left behind at another node, or that would overtake one of
+//! their connection. Pure.
 //!
 //! A producer may give a batch up at any time, and go on through another node. Without idempotence it has no
-//! id, so its client id and address stand in for one. Several producers may share those. So only the *beginning*
-//! of a route outdates the batches on others, and a route that was refused gets its next batch through.
+//! id, so its client id and address stand in for one. Several producers may share those. So once a node's batch
+//! was refused, only the *beginning* of a route elsewhere outdates its next ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +11,13 @@ use std::time::Duration;
 use helix_raft::planted;
 use tokio::time::Instant;
 
+use super::Link;
 use crate::ids::NodeId;
 
 /// A route begins anew after this time without a batch, because its producer may have been elsewhere.
 const IDLE_TIME: Duration = Duration::from_secs(3);
+/// A request was read within this time after [`Transit::since`], unless its follower missed heartbeats.
+const READ_TIME: Duration = Duration::from_millis(400);
 const KEPT_TIME: Duration = Duration::from_secs(60);
 /// Beyond this number, the route that has been idle for the longest is forgotten.
 const KEPT_ROUTES: usize = 1024;
@@ -41,8 +45,9 @@ pub(crate) struct Transit {
 struct Usage {
     /// When the route last began, and when its last batch passed.
     passed: Option<(Instant, Instant)>,
-    /// The first refusal since then.
     refused: Option<Instant>,
+    /// The number of the last batch that was appended.
+    appended: Option<u64>,
     seen: Instant,
 }
 
@@ -53,28 +58,51 @@ pub(crate) struct Routes(BTreeMap<Route, Usage>);
 impl Routes {
     /// Notes a batch, and returns whether its producer may have written through another node since it sent it.
     pub(crate) fn is_overtaken(&mut self, Transit { route, since, .. }: Transit, now: Instant) -> bool {
-        let has_moved = self.began_elsewhere(route).any(|began| began >= since);
+        let (mut has_begun, mut last_elsewhere, mut has_gone_on) = (false, None, false);
+        for (other, usage) in self.of_client(route.client) {
+            // One node keeps the order of all its connections.
+            if other.node == route.node {
+                // Who goes on after a refusal may be another producer than the one that has moved.
+                has_gone_on |= usage.refused.is_some_and(|it| it < since && now - it < KEPT_TIME);
+            } else if let Some((began, last)) = usage.passed {
+                has_begun |= began >= since;
+                last_elsewhere = last_elsewhere.max(Some(last));
+            }
+        }
+        let has_moved = has_begun || (last_elsewhere >= Some(since + READ_TIME) && !has_gone_on);
         if !self.0.contains_key(&route) {
             self.make_room(now);
         }
-        let usage = self.0.entry(route).or_insert(Usage { passed: None, refused: None, seen: now });
+        let unused = Usage { passed: None, refused: None, appended: None, seen: now };
+        let usage = self.0.entry(route).or_insert(unused);
         usage.seen = now;
-        // A connection that goes on after a refusal belongs to another producer than the one that has moved.
-        let has_gone_on = usage.refused.is_some_and(|refused| refused < since);
-        if has_moved && !has_gone_on && !planted("moved-producer-is-unnoticed") {
-            usage.refused.get_or_insert(now);
+        if has_moved && !planted("moved-producer-is-unnoticed") {
+            usage.refused = Some(now);
             return true;
         }
-        let began = usage.passed.filter(|(_, last)| now - *last < IDLE_TIME).map_or(now, |(began, _)| began);
-        (usage.passed, usage.refused) = (Some((began, now)), None);
+        let goes_on =
+            |(_, last): &(Instant, Instant)| now - *last < IDLE_TIME && last_elsewhere < Some(*last);
+        usage.passed = Some((usage.passed.filter(goes_on).map_or(now, |(began, _)| began), now));
         false
     }
 
-    /// When the client's routes through other nodes began. One node keeps the order of all its connections.
-    fn began_elsewhere(&self, route: Route) -> impl Iterator<Item = Instant> {
-        let first = Route { node: NodeId(i32::MIN), connection: 0, ..route };
-        let of_client = self.0.range(first..).take_while(move |(other, _)| other.client == route.client);
-        of_client.filter(move |(other, _)| other.node != route.node).filter_map(|(_, it)| Some(it.passed?.0))
+    /// Whether the batch before this one was refused, or lost on its way.
+    pub(crate) fn has_gap(&self, route: Route, link: Link) -> bool {
+        link.after.is_some()
+            && link.after != self.0.get(&route).and_then(|it| it.appended)
+            && !planted("batch-overtakes-lost-one")
+    }
+
+    /// Notes a batch that was not overtaken, and has got its offset.
+    pub(crate) fn note_appended(&mut self, route: Route, link: Link) {
+        if let Some(usage) = self.0.get_mut(&route) {
+            usage.appended = Some(link.number);
+        }
+    }
+
+    fn of_client(&self, client: u64) -> impl Iterator<Item = (&Route, &Usage)> {
+        let first = Route { client, node: NodeId(i32::MIN), connection: 0 };
+        self.0.range(first..).take_while(move |(route, _)| route.client == client)
     }
 
     fn make_room(&mut self, now: Instant) {
@@ -122,8 +150,20 @@ mod tests {
     }
 
     #[test]
+    fn a_return_to_a_recent_connection_is_a_move() {
+        let steps = [(1, 2, 9, 0, 10), (1, 1, 5, 500, 800), (1, 2, 9, 890, 900), (1, 1, 5, 850, 1100)];
+        assert_eq!(overtaken(&steps), [false, false, false, true]);
+    }
+
+    #[test]
+    fn the_first_batch_of_a_route_is_overtaken_by_one_that_was_sent_after_its_reading() {
+        let steps = [(1, 2, 9, 0, 10), (1, 2, 9, 990, 1000), (1, 1, 5, 500, 1100)];
+        assert_eq!(overtaken(&steps), [false, false, true]);
+    }
+
+    #[test]
     fn producers_that_share_a_name_do_not_starve_each_other() {
-        let steps = [(1, 2, 8, 90, 100), (1, 1, 5, 20, 200), (1, 2, 9, 390, 400), (1, 1, 5, 300, 500)];
+        let steps = [(1, 2, 9, 90, 100), (1, 1, 5, 20, 200), (1, 2, 9, 790, 800), (1, 1, 6, 300, 900)];
         assert_eq!(overtaken(&steps), [false, true, false, false]);
     }
 

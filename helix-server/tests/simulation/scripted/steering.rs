@@ -1,9 +1,11 @@
 //! Clients that name their rack, and take a follower for the leader. Sleeps pass in simulated time.
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use helix_server::partition::batch::Producer;
+use helix_server::peers::hello::Protocol;
 use kafka_protocol::messages::{
-    AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, ProduceRequest,
+    AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };
 use tokio::time::sleep;
 
@@ -284,4 +286,147 @@ fn a_late_batch_does_not_leave_the_queue_after_its_timeout_or_its_connection() {
             assert_eq!(reader::list_offset(&leader, &partition(), -1).await, end);
         });
     }
+}
+
+/// Sends a batch every 50 ms while a cut begins and ends, and returns their results.
+async fn stream_through_cut(world: &World, follower: Place, cut_ms: u64) -> Vec<Result<i64, ResponseError>> {
+    let (node, request, mut sent) = (connect_in_rack(world, follower), plain(20), Vec::new());
+    for ms in (0..cut_ms + 2500).step_by(50) {
+        if ms == 500 {
+            cut_off(world, follower);
+        } else if ms == 500 + cut_ms {
+            world.network.heal();
+        }
+        let pending =
+            node.send::<ProduceResponse>(ApiKey::Produce, producer::PRODUCE_VERSION, &request).await;
+        sent.push(tokio::spawn(async move {
+            let response = pending.ok_or(ResponseError::NetworkException)?.await;
+            let response = response.ok_or(ResponseError::NetworkException)?;
+            let result = &response.responses[0].partition_responses[0];
+            ResponseError::try_from_code(result.error_code).map_or(Ok(result.base_offset), Err)
+        }));
+        sleep(Duration::from_millis(50)).await;
+    }
+    join_all(sent.into_iter().map(result)).await
+}
+
+#[test]
+fn no_batch_follows_one_of_its_connection_that_a_cut_has_failed() {
+    for cut_ms in [300, 800, 1500, 2500, 5000] {
+        block_on(async {
+            let (world, place) = cluster(ViaStore::DEFAULTS).await;
+            let [follower, _] = followers(place);
+            let results = stream_through_cut(&world, follower, cut_ms).await;
+            let appended = results.iter().take_while(|it| it.is_ok()).count();
+            assert!(results[appended..].iter().all(Result::is_err), "{cut_ms} ms: {results:?}");
+            assert_eq!(appended == results.len(), cut_ms == 300, "{cut_ms} ms: {results:?}");
+            assert_replicas_agree(&world).await;
+            assert!(ask(&connect_in_rack(&world, follower), &plain(20)).await.is_ok());
+        });
+    }
+}
+
+/// The follower refuses the first batch by itself, and would take the second.
+#[test]
+fn a_connection_ends_at_a_batch_that_follows_a_refused_one() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore::DEFAULTS).await;
+        let node = connect_in_rack(&world, followers(place)[0]);
+        for is_enabled in ["false", "true"] {
+            switch(&world, is_enabled).await;
+            assert_eq!(ask(&node, &plain(20)).await, Err(ResponseError::NotLeaderOrFollower));
+        }
+        let request = plain(20);
+        assert!(
+            node.ask::<ProduceResponse>(ApiKey::Produce, producer::PRODUCE_VERSION, &request).await.is_none()
+        );
+        assert!(ask(&connect_in_rack(&world, followers(place)[0]), &plain(20)).await.is_ok());
+    });
+}
+
+/// The follower doesn't know of the loss yet, so only the leader can refuse the second batch.
+#[test]
+fn no_batch_without_a_sequence_overtakes_one_whose_call_is_lost() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore::DEFAULTS).await;
+        let [follower, _] = followers(place);
+        let (node, leader) = (connect_in_rack(&world, follower), connect(&world, place));
+        let end = reader::list_offset(&leader, &partition(), -1).await;
+        world.network.slow_down(follower, place, 3 * MOMENT);
+        let lost = send(&node, &plain(20)).await;
+        sleep(4 * MOMENT).await;
+        world.network.reset(follower, place);
+        world.network.heal();
+        sleep(2 * SETTLED).await;
+        assert_eq!(ask(&node, &plain(20)).await, Err(ResponseError::NotLeaderOrFollower));
+        assert!(result(lost).await.unwrap_err().is_retriable());
+        assert_eq!(reader::list_offset(&leader, &partition(), -1).await, end);
+    });
+}
+
+/// The producer was cut off from the follower too. Its request arrives before the end of its connection does.
+#[test]
+fn a_late_request_on_a_connection_from_before_a_cut_is_not_appended() {
+    for delay in [3 * SETTLED, 60 * SETTLED] {
+        block_on(async {
+            let (world, place) = cluster(ViaStore::DEFAULTS).await;
+            let [follower, _] = followers(place);
+            let (node, leader) = (connect_in_rack(&world, follower), connect(&world, place));
+            ask(&node, &plain(20)).await.expect("it is appended");
+            cut_off(&world, follower);
+            sleep(3 * SETTLED).await;
+            let newest = ask(&leader, &plain(20)).await.expect("the leader takes it");
+            world.network.heal();
+            sleep(delay).await;
+            assert_eq!(ask(&node, &plain(20)).await, Err(ResponseError::NotLeaderOrFollower));
+            assert_eq!(ask(&connect_in_rack(&world, follower), &plain(20)).await, Ok(newest + 1));
+        });
+    }
+}
+
+#[test]
+fn a_late_call_is_not_appended_after_its_producer_has_returned_to_a_recent_connection() {
+    for has_written_at_follower in [false, true] {
+        block_on(async {
+            let (mut world, place) = cluster(ViaStore { linger_ms: Some(1), ..ViaStore::DEFAULTS }).await;
+            let [follower, _] = followers(place);
+            let node = connect_in_rack(&world, follower);
+            let leader = world.nodes.in_rack(RACKS.as_bytes()[follower].into()).connect(place).unwrap();
+            ask(&leader, &plain(20)).await.expect("it is appended");
+            sleep(6 * MOMENT).await;
+            if has_written_at_follower {
+                ask(&node, &plain(20)).await.expect("it is appended");
+                sleep(4 * MOMENT).await;
+            }
+            world.network.delay_calls(SETTLED);
+            send(&node, &plain(20)).await.abort();
+            sleep(3 * MOMENT).await;
+            world.machines[follower].kill_process();
+            let newest = ask(&leader, &plain(20)).await.expect("the leader takes it");
+            sleep(5 * SETTLED).await;
+            assert_eq!(reader::list_offset(&leader, &partition(), -1).await, Some(newest + 1));
+        });
+    }
+}
+
+/// The error comes before the producer would give up, and a short cut still fails nothing.
+#[test]
+fn a_follower_reports_the_loss_of_a_leader_that_knows_no_expiry() {
+    block_on(async {
+        let (mut world, _) = cluster(ViaStore::DEFAULTS).await;
+        for machine in &mut world.machines {
+            machine.kill_process();
+            machine.limit_protocol(Protocol::RECOVERY);
+            machine.start();
+        }
+        sleep(10 * SETTLED).await;
+        let [follower, _] = followers(leader(&world).await.0);
+        let node = connect_in_rack(&world, follower);
+        assert!(stream_through_cut(&world, follower, 300).await.iter().all(Result::is_ok));
+        cut_off(&world, follower);
+        assert_eq!(
+            ask(&node, &plain(20).with_timeout_ms(30_000)).await,
+            Err(ResponseError::NotLeaderOrFollower)
+        );
+    });
 }
