@@ -13,12 +13,12 @@ use crate::clients::outputs::Outputs;
 use crate::clients::transactional::{PRODUCE, Sender};
 use crate::clients::transactor::{Target, connect_to_coordinator};
 
-pub(super) async fn move_coordinators(world: &World, node: i32) {
+pub(super) async fn move_coordinators(world: &World, nodes: &[i32]) {
     const STATE: &str = "__transaction_state";
     for number in
         0..world.image().expect("a running node").topic_named(STATE).expect("the topic").partitions.len()
     {
-        while !mover::reassign(&world.nodes, &(STATE.to_owned(), number), Some(&[node])).await {}
+        while !mover::reassign(&world.nodes, &(STATE.to_owned(), number), Some(nodes)).await {}
     }
     // A former coordinator passes requests on only for a few seconds.
     while !world.nodes.services().iter().all(|it| it.broker.image().moves().is_empty()) {
@@ -34,7 +34,7 @@ fn a_commit_is_answered_on_connections_from_before_the_move() {
             let mut sender =
                 Sender { id: "id".to_owned(), producer: Producer { id: -1, epoch: -1 }, raises_epoch: false };
             while connect_to_coordinator(&world.nodes, Target::Transaction, "id").await.is_none() {}
-            move_coordinators(&world, 1).await;
+            move_coordinators(&world, &[1]).await;
             settle().await;
             let nodes = [0, 1].map(|place| world.nodes.connect(place).expect("it runs"));
             let given: InitProducerIdResponse = nodes[0]
@@ -49,7 +49,7 @@ fn a_commit_is_answered_on_connections_from_before_the_move() {
                     &sender.add_partition(TOPIC),
                 )
                 .await;
-            move_coordinators(&world, 2).await;
+            move_coordinators(&world, &[2]).await;
             let commit = async || {
                 Some(
                     nodes[place]

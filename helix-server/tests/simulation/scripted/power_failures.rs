@@ -13,11 +13,11 @@ use crate::clients::transactor::{Target, connect_to_coordinator};
 
 /// The leader asks about a transaction after a minute.
 const LOOKED_AT: Duration = Duration::from_secs(90);
-const COORDINATOR: Place = 0;
+const COORDINATORS: [Place; 3] = [0, 2, 3];
 const LEADER: Place = 1;
 
-async fn unsynced_cluster(names_unsynced: bool) -> World {
-    let world = start(Plan { synced: false, may_lose: true, names_unsynced, ..calm_plan(3, 0) }).await;
+async fn unsynced_cluster(nodes: usize, names_unsynced: bool) -> World {
+    let world = start(Plan { synced: false, may_lose: true, names_unsynced, ..calm_plan(nodes, 0) }).await;
     // The records of transactions have an old timestamp.
     admin::configure(&world.nodes, Some(TOPIC), &[("retention.ms", "-1")]).await;
     world
@@ -62,7 +62,7 @@ async fn lost_records(world: &mut World, after: Duration) -> i64 {
 fn an_only_replica_loses_nothing_unless_its_node_declines_syncs() {
     for names_unsynced in [false, true] {
         block_on(async {
-            let mut world = unsynced_cluster(names_unsynced).await;
+            let mut world = unsynced_cluster(3, names_unsynced).await;
             move_topic(&world, LEADER).await;
             assert_eq!(lost_records(&mut world, Duration::ZERO).await > 0, names_unsynced);
         });
@@ -73,7 +73,7 @@ fn an_only_replica_loses_nothing_unless_its_node_declines_syncs() {
 fn flush_ms_limits_what_an_unsynced_replica_can_lose() {
     for (flush_ms, loses) in [("100", false), ("60000", true)] {
         block_on(async {
-            let mut world = unsynced_cluster(true).await;
+            let mut world = unsynced_cluster(3, true).await;
             admin::configure(&world.nodes, Some(TOPIC), &[("flush.ms", flush_ms)]).await;
             move_topic(&world, LEADER).await;
             assert_eq!(lost_records(&mut world, Duration::from_millis(150)).await > 0, loses);
@@ -81,11 +81,11 @@ fn flush_ms_limits_what_an_unsynced_replica_can_lose() {
     }
 }
 
-/// The topic and the coordinator have one unsynced replica each, on two nodes.
+/// The topic has one unsynced replica, on a node without coordinators.
 async fn cluster_with_producer(raises_epoch: bool) -> (World, Sender) {
-    let world = unsynced_cluster(true).await;
+    let world = unsynced_cluster(5, true).await;
     while connect_to_coordinator(&world.nodes, Target::Transaction, "id").await.is_none() {}
-    move_coordinators(&world, COORDINATOR as i32 + 1).await;
+    move_coordinators(&world, &COORDINATORS.map(|place| place as i32 + 1)).await;
     move_topic(&world, LEADER).await;
     let mut sender = Sender { id: "id".to_owned(), producer: Producer { id: -1, epoch: -1 }, raises_epoch };
     let (init, code) = (sender.init(false, 900_000), |it: &InitProducerIdResponse| it.error_code);
@@ -103,16 +103,18 @@ async fn commit(world: &World, sender: &Sender) {
         .expect("a commit");
 }
 
-/// A power failure of one machine takes all that `work` has written there.
-async fn forget(world: &mut World, place: Place, work: impl AsyncFnOnce(&World)) {
-    let before = world.machines[place].copy_disks();
+/// A power failure of these machines takes all that `work` has written there.
+async fn forget(world: &mut World, places: &[Place], work: impl AsyncFnOnce(&World)) {
+    let before = Vec::from_iter(places.iter().map(|place| world.machines[*place].copy_disks()));
     work(world).await;
     tokio::time::sleep(SETTLED / 5).await;
-    let machine = &mut world.machines[place];
-    machine.lose_power();
-    machine.power_up();
-    machine.restore_disks(before);
-    machine.start();
+    for (place, disks) in places.iter().zip(before) {
+        let machine = &mut world.machines[*place];
+        machine.lose_power();
+        machine.power_up();
+        machine.restore_disks(disks);
+        machine.start();
+    }
 }
 
 /// Whether the transaction at offset 0 is committed; `None` while it is open.
@@ -125,7 +127,8 @@ async fn is_committed(world: &World) -> Option<bool> {
 fn a_transaction_that_its_coordinator_has_forgotten_is_aborted() {
     block_on(async {
         let (mut world, sender) = cluster_with_producer(false).await;
-        forget(&mut world, COORDINATOR, async |it| write_in_transaction(it, &sender, 0).await.unwrap()).await;
+        forget(&mut world, &COORDINATORS, async |it| write_in_transaction(it, &sender, 0).await.unwrap())
+            .await;
         assert_eq!(is_committed(&world).await, None);
         tokio::time::sleep(LOOKED_AT).await;
         assert_eq!(is_committed(&world).await, Some(false));
@@ -139,7 +142,7 @@ fn a_lost_commit_marker_is_written_again_only_if_it_certainly_belongs_to_the_tra
             let (mut world, sender) = cluster_with_producer(raises_epoch).await;
             write_in_transaction(&world, &sender, 0).await.unwrap();
             settle().await;
-            forget(&mut world, LEADER, async |it| commit(it, &sender).await).await;
+            forget(&mut world, &[LEADER], async |it| commit(it, &sender).await).await;
             assert_eq!(is_committed(&world).await, None);
             tokio::time::sleep(LOOKED_AT).await;
             assert_eq!(is_committed(&world).await, at_first);
@@ -156,10 +159,10 @@ fn a_long_transaction_stays_open_also_while_its_coordinator_is_down() {
         let (mut world, sender) = cluster_with_producer(false).await;
         write_in_transaction(&world, &sender, 0).await.unwrap();
         tokio::time::sleep(LOOKED_AT).await;
-        world.machines[COORDINATOR].kill_process();
+        COORDINATORS[1..].iter().for_each(|place| world.machines[*place].kill_process());
         tokio::time::sleep(LOOKED_AT).await;
         assert_eq!(is_committed(&world).await, None);
-        world.machines[COORDINATOR].start();
+        world.machines.iter_mut().for_each(|machine| machine.start());
         commit(&world, &sender).await;
         settle().await;
         assert_eq!(is_committed(&world).await, Some(true));
