@@ -560,7 +560,11 @@ fn a_node_hears_that_nobody_waits_for_its_response() {
         })
     };
     let (id, first) = received();
-    assert_eq!(first, UserCallPart::Request(request));
+    // The request has an expiry if the first heartbeat has been answered by now.
+    let (UserCallPart::Request(sent) | UserCallPart::ExpiringRequest(sent, _)) = first else {
+        panic!("not a request: {first:?}")
+    };
+    assert_eq!(sent, request);
     assert_eq!(received(), (id, UserCallPart::Abandoned));
     net.runtime.block_on(handle.shutdown());
     net.stop(&two);
