@@ -354,9 +354,7 @@ impl Faults {
             Fault::PowerEverywhere
                 if self.synced || (self.harsh && self.lost_disk.is_none() && self.damaged.is_empty()) =>
             {
-                for place in 0..world.machines.len() {
-                    self.lose_power(world, place);
-                }
+                self.lose_power_everywhere(world, place);
             }
             Fault::Restart => {
                 world.machines[place].ask_to_stop();
@@ -470,6 +468,18 @@ impl Faults {
     fn lose_power(&mut self, world: &mut World, place: Place) {
         world.machines[place].lose_power();
         self.in_ms(4000, Later::PowerUp(place));
+    }
+
+    /// In a large cluster, the machine at `spared` keeps its page cache. So some partitions lose their last records
+    /// and others don't, which tears transactions apart.
+    fn lose_power_everywhere(&mut self, world: &mut World, spared: Place) {
+        for place in 0..world.machines.len() {
+            if place == spared && !self.synced && world.plan.nodes > 3 {
+                self.kill(world, &[place]);
+            } else {
+                self.lose_power(world, place);
+            }
+        }
     }
 
     /// Without syncs, only a minority of machines may lose unsynced data at any one time. With syncs, all

@@ -202,7 +202,8 @@ impl Plan {
         let focus = FAULTS[(seed % FAULTS.len() as u64) as usize].0;
         let synced = random.random_bool(0.5);
         let harsh = focus == Fault::PowerEverywhere || random.random_bool(if synced { 0.5 } else { 0.3 });
-        let nodes = if random.random_bool(0.25) { 5 } else { 3 };
+        let tears_transactions = focus == Fault::PowerEverywhere && !synced;
+        let nodes = if random.random_bool(0.25) || tears_transactions { 5 } else { 3 };
         let has_few = focus.needs_few_replicas() || focus.needs_pairs() || random.random_bool(0.25);
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         let is_long = has_few || PAIR_SEEDS.contains(&seed);
@@ -226,7 +227,7 @@ impl Plan {
         Self {
             spares: if has_spares { random.random_range(1..=2) } else { 0 },
             moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
-            transactors: if has_transactions { transactors(seed) } else { Vec::new() },
+            transactors: if has_transactions { transactors(seed, tears_transactions) } else { Vec::new() },
             first_mixed_group: usize::from(seed % 7 < 2),
             sickness: (seed % 9 == 4)
                 .then(|| ((seed / 72 % 3) as Place, Sickness::ALL[(seed / 9 % 8) as usize])),
@@ -314,9 +315,10 @@ fn consumer_groups(random: &mut SmallRng) -> Vec<usize> {
     (0..random.random_range(1..=2)).map(|_| random.random_range(1..=4)).collect()
 }
 
-fn transactors(seed: u64) -> Vec<bool> {
+fn transactors(seed: u64, are_needed: bool) -> Vec<bool> {
     let mut random = SmallRng::seed_from_u64(!seed);
-    (0..random.random_range(0..=2)).map(|_| random.random()).collect()
+    let count = random.random_range(0..=2).max(if are_needed { 2 } else { 0 });
+    (0..count).map(|_| random.random()).collect()
 }
 
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
