@@ -18,7 +18,7 @@ use crate::machine::Ended;
 use crate::network::Place;
 use crate::operator::Operator;
 use crate::plan::{self, Plan, Shrinking};
-use crate::witness::is_upgrade_needed;
+use crate::witness::{Path, is_upgrade_needed};
 use crate::world::World;
 
 /// An action that ends a fault or a part of it.
@@ -354,7 +354,7 @@ impl Faults {
             Fault::PowerEverywhere
                 if self.synced || (self.harsh && self.lost_disk.is_none() && self.damaged.is_empty()) =>
             {
-                self.lose_power_everywhere(world, place);
+                self.lose_power_everywhere(world, place).await;
             }
             Fault::Restart => {
                 world.machines[place].ask_to_stop();
@@ -470,15 +470,28 @@ impl Faults {
         self.in_ms(4000, Later::PowerUp(place));
     }
 
-    /// In a large cluster, the machine at `spared` keeps its page cache. So some partitions lose their last records
-    /// and others don't, which tears transactions apart.
-    fn lose_power_everywhere(&mut self, world: &mut World, spared: Place) {
+    /// In a large cluster without syncs, the power fails during a transaction, and the machine at `spared` keeps
+    /// its page cache. So some partitions lose their part of the transaction, and others don't.
+    async fn lose_power_everywhere(&mut self, world: &mut World, spared: Place) {
+        let tears = !self.synced && world.plan.nodes > 3 && !world.plan.transactors.is_empty();
+        if tears {
+            self.await_transactional_write(world).await;
+        }
         for place in 0..world.machines.len() {
-            if place == spared && !self.synced && world.plan.nodes > 3 {
+            if tears && place == spared {
                 self.kill(world, &[place]);
             } else {
                 self.lose_power(world, place);
             }
+        }
+    }
+
+    /// Other faults may stop the transactors, so this gives up after some seconds.
+    async fn await_transactional_write(&mut self, world: &mut World) {
+        let writes = |world: &World| world.witness.seen().count(Path::TransactionalWrite);
+        let (before, until) = (writes(world), Instant::now() + Duration::from_secs(8));
+        while writes(world) == before && Instant::now() < until {
+            self.pass_ms(world, 10).await;
         }
     }
 

@@ -186,6 +186,7 @@ impl Transactor {
             for part in [inputs.start..middle, middle..inputs.end].into_iter().filter(|part| !part.is_empty())
             {
                 self.produce(topic, attempt, part).await?;
+                self.outputs.reach(Path::TransactionalWrite);
             }
             if may_fail && self.one_in(30) {
                 self.pause(2 * TIMEOUT_MS).await;

@@ -62,6 +62,7 @@ paths! {
     TombstonesRemoved,
     SectionTransferred,
     TableRestored,
+    TransactionalWrite,
     TransactionCommitted,
     TransactionAborted,
     ProducerFenced,
