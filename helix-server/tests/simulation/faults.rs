@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use tokio::time::Instant;
 
-use crate::clients::mover;
+use crate::clients::{mover, outputs};
 use crate::machine::Ended;
 use crate::network::Place;
 use crate::operator::Operator;
@@ -354,7 +354,7 @@ impl Faults {
             Fault::PowerEverywhere
                 if self.synced || (self.harsh && self.lost_disk.is_none() && self.damaged.is_empty()) =>
             {
-                self.lose_power_everywhere(world, place).await;
+                self.lose_power_everywhere(world).await;
             }
             Fault::Restart => {
                 world.machines[place].ask_to_stop();
@@ -470,15 +470,16 @@ impl Faults {
         self.in_ms(4000, Later::PowerUp(place));
     }
 
-    /// In a large cluster without syncs, the power fails during a transaction, and the machine at `spared` keeps
-    /// its page cache. So some partitions lose their part of the transaction, and others don't.
-    async fn lose_power_everywhere(&mut self, world: &mut World, spared: Place) {
-        let tears = !self.synced && world.plan.nodes > 3 && !world.plan.transactors.is_empty();
-        if tears {
+    /// In a large cluster without syncs, the power fails during a transaction, and one machine keeps its page
+    /// cache. So some partitions lose their part of the transaction, and others don't.
+    async fn lose_power_everywhere(&mut self, world: &mut World) {
+        let mut spared = None;
+        if !self.synced && world.plan.nodes > 3 && !world.plan.transactors.is_empty() {
             self.await_transactional_write(world).await;
+            spared = farthest_from_coordinators(world);
         }
         for place in 0..world.machines.len() {
-            if tears && place == spared {
+            if Some(place) == spared {
                 self.kill(world, &[place]);
             } else {
                 self.lose_power(world, place);
@@ -629,4 +630,15 @@ impl Faults {
         let power = self.may_lose_power(world, place) && self.random.random_bool(0.5);
         self.in_ms(400, if power { Later::LosePower(place) } else { Later::Kill(place) });
     }
+}
+
+/// Of the machines with the transactors' first topic, the one with the fewest replicas of their coordinators.
+fn farthest_from_coordinators(world: &World) -> Option<Place> {
+    let image = world.image().ok()?;
+    let replicas = |topic: &str, place: Place| {
+        let partitions = image.topic_named(topic).into_iter().flat_map(|it| &it.partitions);
+        partitions.filter(|it| world.machines[place].disk().is_some_and(|disk| it.has_replica(disk))).count()
+    };
+    let holders = world.members().filter(|place| replicas(outputs::TOPICS[0], *place) > 0);
+    holders.min_by_key(|place| replicas(outputs::TRANSACTIONS_TOPIC, *place))
 }

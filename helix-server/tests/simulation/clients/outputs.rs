@@ -28,7 +28,7 @@ use crate::witness::Path;
 const LOG: &str = "output-log";
 const TABLE: &str = "output-table";
 pub(crate) const TOPICS: [&str; 2] = [LOG, TABLE];
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 const KEYS: i64 = 7;
 
 /// A record in a committed log.
