@@ -137,6 +137,8 @@ pub(crate) fn weights(focus: Fault, few_replicas: bool, shrinking: Shrinking) ->
     let weight = |&(fault, usual): &(Fault, u32)| match fault {
         // Healing begins only if few other nodes are down.
         Fault::Death if fault == focus => (fault, 400),
+        // After other faults, transactions are rarely under way.
+        Fault::PowerEverywhere if fault == focus => (fault, 400),
         // These take up most of a schedule.
         _ if fault.needs_pairs() && fault == focus => (fault, 400),
         _ if fault == focus => (fault, 40),

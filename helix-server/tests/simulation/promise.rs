@@ -73,6 +73,29 @@ fn replication_only_does_not_survive_the_power_loss_of_every_machine() {
     assert!(!summary.broken.is_empty(), "{summary}");
 }
 
+/// The last transactions may be lost then, but each schedule ends only once none is open.
+#[test]
+fn no_transaction_hangs_after_the_power_loss_of_most_machines() {
+    let plan = |seed| Plan {
+        nodes: 5,
+        spares: 0,
+        synced: false,
+        harsh: true,
+        may_lose: true,
+        faults: EVERY_MACHINE.to_vec(),
+        releases: None,
+        sickness: None,
+        few_replicas: None,
+        shrinking: crate::plan::Shrinking::None,
+        moves_pause_ms: None,
+        transactors: vec![false, true],
+        ..Plan::new(seed, STEPS)
+    };
+    let summary = explore::run_plans(0..3 * SEEDS, plan, None, |_, _| {});
+    assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
+    assert!(summary.seen.count(Path::UncleanRecovery) > 0, "{summary}");
+}
+
 /// The operator only starts partitions with one replica again. Any loss in the others is a violation.
 #[test]
 fn two_replicas_continue_by_themselves_after_a_disk_is_replaced() {
