@@ -136,7 +136,8 @@ struct RunArgs {
     /// Run only in the cluster with this id, and never bootstrap a new one
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
-    /// Keep the cluster's id in this file, outside the data volume. While it exists, never bootstrap a new cluster
+    /// Keep the cluster's id in this file, outside the data volume. While it exists, never bootstrap a new
+    /// cluster
     #[arg(long, value_name = "FILE")]
     cluster_id_file: Option<String>,
     /// The object store for tiered storage: `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`,

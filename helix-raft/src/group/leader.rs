@@ -79,8 +79,8 @@ impl<P: Payload> Group<P> {
         self.syncs_everything() || self.memberships.changes_within(self.log.committed(), index)
     }
 
-    /// Whether every uncommitted entry must be synced before it counts. A lone or sole voter elects itself after
-    /// a power failure, also while another one joins.
+    /// Whether every uncommitted entry must be synced before it counts. A lone or sole voter elects itself
+    /// after a power failure, also while another one joins.
     pub(super) fn syncs_everything(&self) -> bool {
         let has_one_copy = |members: &Membership| {
             (members.lone_voter().is_some() && !crate::planted("lone-commit-unsynced"))

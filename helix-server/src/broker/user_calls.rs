@@ -90,8 +90,8 @@ impl UserCalls {
         self.cluster.is_older(node, Protocol::QUERIES)
     }
 
-    /// Sends a request to another node. Returns the encoded response with its header. A request that is held up
-    /// on its way doesn't begin after this has reported a timeout.
+    /// Sends a request to another node. Returns the encoded response with its header. A request that is held
+    /// up on its way doesn't begin after this has reported a timeout.
     pub(crate) async fn call(
         &self,
         node: NodeId,

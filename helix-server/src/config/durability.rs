@@ -10,8 +10,8 @@ impl ServerConfig {
         (is_named || self.write_durability == WriteDurability::Fsync).then_some(self.write_durability)
     }
 
-    /// The mode in which the node begins. A node without peers begins with `fsync`, so that it trusts its logs
-    /// after a power failure. It leaves that mode once a partition needs no sync.
+    /// The mode in which the node begins. A node without peers begins with `fsync`, so that it trusts its
+    /// logs after a power failure. It leaves that mode once a partition needs no sync.
     pub(crate) fn initial_durability(&self) -> WriteDurability {
         let default =
             if self.starts_alone() { WriteDurability::Fsync } else { WriteDurability::ReplicationOnly };

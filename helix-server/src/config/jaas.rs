@@ -1,5 +1,5 @@
-//! Reads `sasl.jaas.config`, in which Kafka's brokers and Java clients have their logins. It accepts what Kafka
-//! accepts. Any word of a broken line may be a part of a password, so errors quote none.
+//! Reads `sasl.jaas.config`, in which Kafka's brokers and Java clients have their logins. It accepts what
+//! Kafka accepts. Any word of a broken line may be a part of a password, so errors quote none.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -124,8 +124,8 @@ impl Iterator for Tokens<'_> {
 }
 
 impl Tokens<'_> {
-    /// One slash is enough to begin a comment that ends with the line. Java skips the character after it, even
-    /// the end of a line.
+    /// One slash is enough to begin a comment that ends with the line. Java skips the character after it,
+    /// even the end of a line.
     fn skip_comment(&mut self) {
         if self.0.next() != Some('*') {
             while self.0.next_if(|it| !is_line_end(*it)).is_some() {}

@@ -15,8 +15,8 @@ use crate::ids::NodeId;
 const KEPT: &str = "kept";
 
 impl Declared {
-    /// What a node declares that had the `earlier` settings. A value that `is_altered` through the API has been
-    /// named.
+    /// What a node declares that had the `earlier` settings. A value that `is_altered` through the API has
+    /// been named.
     pub(crate) fn after(
         config: &ServerConfig,
         earlier: &NodeSettings,
@@ -64,7 +64,8 @@ impl Declared {
 }
 
 impl NodeSettings {
-    /// The values that only stay because a line is missing: the kept ones, and those of the node's former disk.
+    /// The values that only stay because a line is missing: the kept ones, and those of the node's former
+    /// disk.
     pub(crate) fn unnamed(&self, node: NodeId) -> BTreeMap<&str, &str> {
         let defaults = super::properties::BrokerConfig::default();
         let of_former_disk = self.inherited.iter().flatten().filter(|(name, (value, origin))| {

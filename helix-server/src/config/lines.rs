@@ -1,8 +1,8 @@
 //! Tells whether the operator has named a value, or whether it is only in force because a line is missing.
 //! Pure.
 //!
-//! A missing line may uncover another one, such as `log.retention.hours=168` of Kafka's sample file. So a node
-//! registers which lines were overridden, and those name nothing at its next start.
+//! A missing line may uncover another one, such as `log.retention.hours=168` of Kafka's sample file. So a
+//! node registers which lines were overridden, and those name nothing at its next start.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,9 @@ pub(super) const TRUSTSTORE: &str = "ssl.truststore.location";
 /// Each listener may have its own line for these.
 const OF_LISTENERS: [&str; 3] = [CLIENT_AUTH, MAPPING_RULES, TRUSTSTORE];
 
-/// The properties whose default may delete what another value has kept. The defaults of `log.retention.bytes`,
-/// the local retention and the maximum compaction lag have no limit, so their absence deletes nothing.
+/// The properties whose default may delete what another value has kept. The defaults of
+/// `log.retention.bytes`, the local retention and the maximum compaction lag have no limit, so their absence
+/// deletes nothing.
 pub(super) const KEEPING: [&str; 11] = [
     RETENTION,
     "log.cleanup.policy",
@@ -123,8 +124,8 @@ impl<'a> Lines<'a> {
         self.in_force().is_some_and(|line| !line.name.eq_ignore_ascii_case(&self.name))
     }
 
-    /// Whether a line is in force that was not overridden at the `earlier` start. If that start didn't register
-    /// its lines, any fallback may have been.
+    /// Whether a line is in force that was not overridden at the `earlier` start. If that start didn't
+    /// register its lines, any fallback may have been.
     pub(super) fn names_value(&self, earlier: &Registered) -> bool {
         self.in_force().is_some_and(|line| match earlier.get(OVERRIDDEN) {
             Some(overridden) => !overridden.lines().any(|it| it == text(line)),

@@ -317,8 +317,8 @@ impl LiveConfig {
         self.declared.store(Arc::new(declared));
     }
 
-    /// Ends the kept values that were altered since, and keeps those of a former disk. `registered` must be from
-    /// current metadata.
+    /// Ends the kept values that were altered since, and keeps those of a former disk. `registered` must be
+    /// from current metadata.
     pub(crate) fn revise(&self, registered: &NodeSettings, is_altered: impl Fn(&str) -> bool) {
         let declared = self.declared();
         if declared.may_change() {

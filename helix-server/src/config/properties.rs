@@ -579,8 +579,8 @@ properties! {
     "connections.max.idle.ms" => connections_max_idle_ms: i64 = 600_000, "ms", Some(-1..=MAX_MS);
     /// A client has to re-authenticate on the same connection after this time; `0` means never.
     "connections.max.reauth.ms" => connections_max_reauth_ms: i64 = 0, "ms", Some(0..=MAX_MS);
-    /// Enables authorization with ACLs. If it is empty, every client may do anything. To turn ACLs off, set it
-    /// to an empty value: removing the line is not enough.
+    /// Enables authorization with ACLs. If it is empty, every client may do anything. To turn ACLs off, set
+    /// it to an empty value: removing the line is not enough.
     "authorizer.class.name" => authorizer: AuthorizerClass = AuthorizerClass::None, "", None;
     /// Users who may do anything, whatever the ACLs say.
     "super.users" => super_users: SuperUsers = SuperUsers::default(), "", None;

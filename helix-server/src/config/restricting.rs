@@ -1,4 +1,5 @@
-//! The lines that narrow who gets into a node, or as whom, although the node is closed without them too. Pure.
+//! The lines that narrow who gets into a node, or as whom, although the node is closed without them too.
+//! Pure.
 
 use super::lines::{self, ALLOWED_GROUPS, CLIENT_AUTH, LISTENERS, Lines, MAPPING_RULES, TRUSTSTORE};
 use super::listeners::{ClientAuth, ListenerConfig};
@@ -40,8 +41,8 @@ pub(super) fn registered(all: &[Restriction<'_>]) -> (String, String) {
 }
 
 impl Restriction<'_> {
-    /// Whether the node had it at the start that has `registered` this, but by another line than now. One line may
-    /// be in force for one listener, and overridden for another.
+    /// Whether the node had it at the start that has `registered` this, but by another line than now. One
+    /// line may be in force for one listener, and overridden for another.
     pub(super) fn has_lost_its_line(&self, registered: &str) -> bool {
         let start = format!("{} ", self.lines.name);
         self.standing != Standing::Whole

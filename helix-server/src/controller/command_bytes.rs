@@ -1,5 +1,6 @@
-//! Pins the bytes of the metadata's commands and their results. Logs store them, and other releases read them.
-//! Postcard encodes the position of a variant, so a failure here means a changed format: append instead.
+//! Pins the bytes of the metadata's commands and their results. Logs store them, and other releases read
+//! them. Postcard encodes the position of a variant, so a failure here means a changed format: append
+//! instead.
 
 use std::collections::BTreeMap;
 

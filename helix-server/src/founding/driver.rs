@@ -174,7 +174,8 @@ impl<'a> Search<'a> {
     }
 
     /// A node that looks for this one, unless its cluster is known to lack the other nodes of `--peers`. It
-    /// counts without an invitation too: this node may refuse its connections, or be no founder of its cluster.
+    /// counts without an invitation too: this node may refuse its connections, or be no founder of its
+    /// cluster.
     fn caller(&self) -> Option<Encounter> {
         let mut callers = self.peers.other_clusters().into_iter();
         callers.find(|it| self.peers.cluster_knows_listed(it.cluster) != Some(false))

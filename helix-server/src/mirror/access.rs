@@ -32,7 +32,8 @@ impl Access {
         Ok(Self { users: users.stored, acls: acls?, quotas: quotas::list(site).await? })
     }
 
-    /// Whether the credentials were read together with the rest. A cluster without an authorizer reveals none.
+    /// Whether the credentials were read together with the rest. A cluster without an authorizer reveals
+    /// none.
     pub(crate) const fn has_current_credentials(&self) -> bool {
         self.acls.is_some()
     }

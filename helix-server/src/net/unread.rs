@@ -10,8 +10,9 @@ use crate::controller::internal_topics::{GROUPS_TOPIC, config_of, is_internal};
 use crate::coordinator::node_call::UnreadOnNode;
 use crate::ordered::CollectOrdered;
 
-/// Declares all records unread. The caller limits that by `segment.bytes` and `segment.ms`, so it spares what this
-/// release does. It would leave no room under `retention.bytes`, so those topics are left out, like internal ones.
+/// Declares all records unread. The caller limits that by `segment.bytes` and `segment.ms`, so it spares what
+/// this release does. It would leave no room under `retention.bytes`, so those topics are left out, like
+/// internal ones.
 pub(super) fn everything(
     image: &ClusterImage,
     broker: &BrokerConfig,

@@ -1,5 +1,5 @@
-//! Compares the data directory with what the node knows of its cluster from elsewhere: `--cluster-id`, and the
-//! file of `--cluster-id-file`. Both outlive the volume, so a blank one doesn't become a new cluster.
+//! Compares the data directory with what the node knows of its cluster from elsewhere: `--cluster-id`, and
+//! the file of `--cluster-id-file`. Both outlive the volume, so a blank one doesn't become a new cluster.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use super::NodeError;
 use crate::config::ServerConfig;
 use crate::ids::ClusterId;
 
-/// The file of `--cluster-id-file` and its text, if the node has had a cluster. A file that is there but can't
-/// be read counts too.
+/// The file of `--cluster-id-file` and its text, if the node has had a cluster. A file that is there but
+/// can't be read counts too.
 fn remembered(config: &ServerConfig) -> Option<(&Path, String)> {
     let path = config.cluster_id_file.as_deref().filter(|path| path.exists())?;
     let text = fs::read_to_string(path).map_or_else(|_| "unknown".to_owned(), |it| it.trim().to_owned());
@@ -100,7 +100,8 @@ fn mismatch(config: &ServerConfig, stored: ClusterId) -> Option<String> {
     ))
 }
 
-/// Writes the file of `--cluster-id-file`. The node runs without it, because the file only guards later starts.
+/// Writes the file of `--cluster-id-file`. The node runs without it, because the file only guards later
+/// starts.
 pub(super) fn remember(config: &ServerConfig, cluster: ClusterId) {
     let Some(path) = &config.cluster_id_file else { return };
     let text = cluster.to_string();

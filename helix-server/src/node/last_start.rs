@@ -1,5 +1,5 @@
-//! Compares the configuration with that of the node's last start, so that a missing line neither deletes records
-//! nor opens the cluster.
+//! Compares the configuration with that of the node's last start, so that a missing line neither deletes
+//! records nor opens the cluster.
 //!
 //! A node serves only after its own log of the metadata has its registration. So that log has its last
 //! settings, whichever release wrote it, and no other node need be running.

@@ -104,7 +104,8 @@ pub(super) fn note_first_start(config: &ServerConfig) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a directory that is not that of the node's cluster, before a start writes into an empty mount point.
+/// Refuses a directory that is not that of the node's cluster, before a start writes into an empty mount
+/// point.
 pub(super) fn check_cluster(config: &ServerConfig) -> Result<(), NodeError> {
     let stored = match fs::read(config.data_dir.join(STATE_FILE)).map(|it| NodeState::decode(&it)) {
         Ok(Ok(state)) => state.founding.record().map(|record| record.cluster),

@@ -126,8 +126,8 @@ impl Security {
         Ok(Self { listeners, users, peers: peers.map(Arc::new), http: http.map(Arc::new) })
     }
 
-    /// Names the listed certificates that 0.4.0 took for authorities. Only the operator knows whether they have
-    /// signed those of clients.
+    /// Names the listed certificates that 0.4.0 took for authorities. Only the operator knows whether they
+    /// have signed those of clients.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warning = |listener: &Arc<ListenerSecurity>| {
             let mut subjects = Some(listener.tls.as_ref()?.non_authorities()).filter(|it| !it.is_empty())?;

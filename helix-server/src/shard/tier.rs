@@ -38,7 +38,8 @@ impl Shard {
         }
     }
 
-    /// As leader, deletes the records that only the store has, where `remote.log.delete.on.disable` orders that.
+    /// As leader, deletes the records that only the store has, where `remote.log.delete.on.disable` orders
+    /// that.
     pub(super) fn delete_disabled_history(&mut self) {
         let image = self.context.image.load_full();
         for group in image.topics_that_delete_history().flat_map(|it| &it.partitions).map(|it| it.group) {

@@ -24,7 +24,8 @@ impl Folder {
         Ok(Self { path: path.to_owned(), known: Mutex::new(known), warned: Once::new() })
     }
 
-    /// Closes the topmost folder of an object to other users, and with it all that earlier releases put there.
+    /// Closes the topmost folder of an object to other users, and with it all that earlier releases put
+    /// there.
     pub(super) fn close(&self, object: &str) {
         let top = self.path.join(object.split_once('/').map_or(object, |(top, _)| top));
         if let Err(error) = private::close(&top) {

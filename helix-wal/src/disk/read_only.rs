@@ -38,7 +38,8 @@ impl ReadOnlyDisk {
         Ok(Self { root: root.as_ref().to_owned(), takes_lock: true, files: Mutex::new(files) })
     }
 
-    /// Also reads a directory that a process is writing. Its latest changes may be missing, or look like damage.
+    /// Also reads a directory that a process is writing. Its latest changes may be missing, or look like
+    /// damage.
     #[must_use]
     pub fn without_lock(self) -> Self {
         Self { takes_lock: false, ..self }

@@ -20,7 +20,8 @@ use crate::partition::view::PartitionView;
 
 /// The memory of a batch besides its records, which bounds the number of small ones.
 const BATCH_OVERHEAD_BYTES: usize = 1024;
-/// After a silence of a follower whose calls don't tell their age, they are refused for this many election timeouts.
+/// After a silence of a follower whose calls don't tell their age, they are refused for this many election
+/// timeouts.
 const DISTRUST_ELECTION_TIMEOUTS: u32 = 3;
 
 impl Broker {
@@ -84,8 +85,8 @@ impl Broker {
         })
     }
 
-    /// Whether a follower has lately been silent for almost as long as it takes to give its calls up. Those of
-    /// 0.4.0 don't tell their age.
+    /// Whether a follower has lately been silent for almost as long as it takes to give its calls up. Those
+    /// of 0.4.0 don't tell their age.
     fn was_silent(&self, node: NodeId) -> bool {
         let timeout = self.config().election_timeout();
         self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= self.long_silence()

@@ -1,8 +1,8 @@
 //! Sends the batches that this follower has taken to their leaders, and passes the results on.
 //!
-//! A call that is held up must not be appended after its producer has got an error, and has written more. So it
-//! names the terms of its batches, and when it expires by the leader's own clock. Without a response, this node
-//! reports no error until the call has expired, or those terms have ended.
+//! A call that is held up must not be appended after its producer has got an error, and has written more. So
+//! it names the terms of its batches, and when it expires by the leader's own clock. Without a response, this
+//! node reports no error until the call has expired, or those terms have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +97,8 @@ impl Broker {
         }
     }
 
-    /// What a call tells its leader, and when it has surely expired there. `None` if it is too old to be sent.
+    /// What a call tells its leader, and when it has surely expired there. `None` if it is too old to be
+    /// sent.
     fn validity(&self, leader: NodeId, call: &Call) -> Option<(Option<Validity>, Instant)> {
         let (cluster, first, now) = (&self.parts.cluster, call.batches.first()?, Instant::now());
         if planted("forwarded-at-any-age") {
@@ -112,8 +113,8 @@ impl Broker {
         // The leader's clock may run a little slower.
         let expired = heard.at + lifetime + lifetime / 16;
         if cluster.protocol_with(leader) < Protocol::SAFE_DEFAULTS {
-            // A leader of 0.4.0 takes a call at any age, so no wait would be long enough. This node can't decline
-            // to stand in, because nodes of 0.4.0 would send the producer back to it.
+            // A leader of 0.4.0 takes a call at any age, so no wait would be long enough. This node can't
+            // decline to stand in, because nodes of 0.4.0 would send the producer back to it.
             return Some((None, expired));
         }
         let places = call.terms.iter().zip(&call.batches);
@@ -128,16 +129,16 @@ impl Broker {
     }
 
     /// Whether the leader has been silent since a producer without idempotence last showed that it uses its
-    /// connection. It may have been cut off from this node too, and its request may arrive at any later time. The
-    /// leader can't judge that, because the producer may have written to an earlier one.
+    /// connection. It may have been cut off from this node too, and its request may arrive at any later time.
+    /// The leader can't judge that, because the producer may have written to an earlier one.
     fn may_have_moved(&self, leader: NodeId, call: &Call) -> bool {
         call.batches.iter().find_map(|it| it.reply.turn()).is_some_and(|turn| {
             self.parts.cluster.longest_silence(leader, turn.confirmed().elapsed()) >= self.long_silence()
         })
     }
 
-    /// The time for a request's wait in this node, and its way to the leader. On a crowded link it grows with the
-    /// backlog, or every call would expire.
+    /// The time for a request's wait in this node, and its way to the leader. On a crowded link it grows with
+    /// the backlog, or every call would expire.
     fn lifetime(&self, leader: NodeId, batch: &AppendRequest) -> Duration {
         let (config, last_call) = (self.config(), self.tier().shared.call_times.lock().get(&leader).copied());
         let way = 2 * config.election_timeout().max(last_call.unwrap_or_default());

@@ -130,7 +130,8 @@ impl Broker {
         self.forward(forwarded);
     }
 
-    /// Whether a steered producer has got a timeout or closed its connection, and may write through another node.
+    /// Whether a steered producer has got a timeout or closed its connection, and may write through another
+    /// node.
     fn is_given_up(&self, AppendRequest { acks, reply, .. }: &AppendRequest) -> bool {
         let Some(client) = reply.client().filter(|_| *acks != Acks::None) else { return false };
         // A node that stops reads no more requests, but their clients still wait.

@@ -1,9 +1,9 @@
 //! Decides whether a node that was told to stop waits for another one first.
 //!
 //! Each node publishes its [`Turn`], and asks the others for theirs. A waiting node lets waiting nodes with
-//! lower ids go first. Once it finds no reason to wait, it takes its turn and asks again. So of two nodes that
-//! take their turns at the same moment, at least one sees the other, and goes back to waiting. No node stores
-//! another one's turn, so a turn ends with its process.
+//! lower ids go first. Once it finds no reason to wait, it takes its turn and asks again. So of two nodes
+//! that take their turns at the same moment, at least one sees the other, and goes back to waiting. No node
+//! stores another one's turn, so a turn ends with its process.
 
 use std::collections::BTreeSet;
 

@@ -26,8 +26,8 @@ use policy::{Changes, Policy, Removal};
 const SOON_MS: i64 = 3_600_000;
 const MAX_NAMED_TOPICS: usize = 10;
 
-/// Asks if these changes would delete records, or if that can't be found out. Refuses a deletion that would not
-/// follow.
+/// Asks if these changes would delete records, or if that can't be found out. Refuses a deletion that would
+/// not follow.
 pub(super) async fn confirm(
     cluster: &mut Cluster,
     confirmation: Confirmation,

@@ -137,7 +137,8 @@ pub(super) fn of_lone_replicas(broker: &Broker) -> Option<Finding> {
     (!waiting.is_empty()).then(|| Condition::LoneReplicaWaits.found(broker.node(), advice))
 }
 
-/// Clients may be using two clusters under one name, for example after blank volumes have founded a second one.
+/// Clients may be using two clusters under one name, for example after blank volumes have founded a second
+/// one.
 pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {
     let others = Vec::from_iter(broker.parts.cluster.other_clusters().iter().map(ToString::to_string));
     let advice = format!(

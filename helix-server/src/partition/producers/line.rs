@@ -1,8 +1,9 @@
 //! Keeps the order of the batches without idempotence that a steered producer sends over one connection.
 //!
-//! A leader that fails a batch fails the later ones too. A follower may reach its leader again a moment later,
-//! and nothing tells a batch that was already on its way from a retry. So after a failure, the connection takes
-//! no more batches of that partition. It ends when one comes, and the producer starts again from its oldest.
+//! A leader that fails a batch fails the later ones too. A follower may reach its leader again a moment
+//! later, and nothing tells a batch that was already on its way from a retry. So after a failure, the
+//! connection takes no more batches of that partition. It ends when one comes, and the producer starts again
+//! from its oldest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 //! their connection. Pure.
 //!
 //! A producer may give a batch up at any time, and go on through another node. Without idempotence it has no
-//! id, so its client id and address stand in for one. Several producers may share those. So once a node's batch
-//! was refused, only the *beginning* of a route elsewhere outdates its next ones.
+//! id, so its client id and address stand in for one. Several producers may share those. So once a node's
+//! batch was refused, only the *beginning* of a route elsewhere outdates its next ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::Link;
 use crate::ids::NodeId;
 
-/// A route begins anew after this time without a batch, because its producer may have been elsewhere.
+/// A route starts again after this time without a batch, because its producer may have been elsewhere.
 const IDLE_TIME: Duration = Duration::from_secs(3);
 /// A request was read within this time after [`Transit::since`], unless its follower missed heartbeats.
 const READ_TIME: Duration = Duration::from_millis(400);
@@ -56,7 +56,8 @@ struct Usage {
 pub(crate) struct Routes(BTreeMap<Route, Usage>);
 
 impl Routes {
-    /// Notes a batch, and returns whether its producer may have written through another node since it sent it.
+    /// Notes a batch, and returns whether its producer may have written through another node since it sent
+    /// it.
     pub(crate) fn is_overtaken(&mut self, Transit { route, since, .. }: Transit, now: Instant) -> bool {
         let (mut has_begun, mut last_elsewhere, mut has_gone_on) = (false, None, false);
         for (other, usage) in self.of_client(route.client) {
@@ -119,7 +120,8 @@ impl Routes {
 mod tests {
     use super::*;
 
-    /// Each step has a client, a node, a connection, and the milliseconds at which its batch was sent and arrives.
+    /// Each step has a client, a node, a connection, and the milliseconds at which its batch was sent and
+    /// arrives.
     fn overtaken(steps: &[(u64, i32, u64, u64, u64)]) -> Vec<bool> {
         let (mut routes, start) = (Routes::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);

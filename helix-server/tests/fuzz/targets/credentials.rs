@@ -1,4 +1,5 @@
-//! What access control reads besides logins: subjects, PEM, stores, JAAS, mapping rules, hosts, providers' keys.
+//! What access control reads besides logins: subjects, PEM, stores, JAAS, mapping rules, hosts, providers'
+//! keys.
 
 use helix_server::security::certificate::Certificate;
 use helix_server::security::principal_rules::PrincipalRules;

@@ -14,7 +14,8 @@ async fn start(server: &mut Server, properties: &str) {
     server.start(properties).await;
 }
 
-/// Waits until the metadata has the settings of a new node. `check` of other `properties` then prints the `sign`.
+/// Waits until the metadata has the settings of a new node. `check` of other `properties` then prints the
+/// `sign`.
 async fn until_registered(server: &Server, properties: &str, sign: &str) {
     until("the registration of the settings", async || {
         let checked = server.check(properties);

@@ -218,7 +218,8 @@ impl Keyed {
         Some(read)
     }
 
-    /// The reader has all young values, unless a maximum lag, a size limit, a short disk or a clock ends that.
+    /// The reader has all young values, unless a maximum lag, a size limit, a short disk or a clock ends
+    /// that.
     fn check_spared(&self, read: &Records, range: std::ops::Range<i64>) -> Result<(), String> {
         let (witness, committed) = (self.ledger.witness(), self.committed());
         let seen = witness.seen();

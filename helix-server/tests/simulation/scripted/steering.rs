@@ -226,7 +226,8 @@ fn a_late_call_is_not_appended_after_its_error() {
     }
 }
 
-/// The call has not expired when it arrives. Its producer has closed the connection, or lost it with its node.
+/// The call has not expired when it arrives. Its producer has closed the connection, or lost it with its
+/// node.
 #[test]
 fn a_late_call_is_not_appended_after_its_producer_has_moved() {
     for is_killed in [false, true] {
