@@ -78,7 +78,7 @@ impl ProduceArgs {
         let partitions: Vec<i32> = partitions.into_iter().map(|(_, index)| index).collect();
         let mut producer = Producer::new(&mut cluster, &self.topic, self.compression.into()).await?;
         let expiry = match self.format.refuses_expiry() {
-            true => Expiry::of(&mut cluster, &self.topic).await,
+            true => Expiry::of(&mut cluster, &self.topic, self.compression.into()).await,
             false => Expiry::ALLOWED,
         };
         let input = match self.format.is_raw() {

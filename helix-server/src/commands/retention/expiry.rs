@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::policy::{Policy, spelled};
 use crate::client::cluster::Cluster;
-use crate::partition::batch::codec::Record;
+use crate::config::StoredCompression;
+use crate::partition::batch::codec::{Record, Sequence, encode};
 
 /// For a topic whose settings the user may not see. Hardly any topic keeps its records for less.
 const SHORT_RETENTION_MS: i64 = 3_600_000;
@@ -15,21 +16,36 @@ pub(in crate::commands) struct Expiry {
     /// `None` if it is unknown.
     max_age_ms: Option<i64>,
     max_bytes: Option<i64>,
+    /// How the topic stores the imported batches.
+    compression: StoredCompression,
 }
 
 impl Expiry {
     /// Refuses nothing.
-    pub(in crate::commands) const ALLOWED: Self = Self { max_age_ms: Some(i64::MAX), max_bytes: None };
+    pub(in crate::commands) const ALLOWED: Self =
+        Self { max_age_ms: Some(i64::MAX), max_bytes: None, compression: StoredCompression::Uncompressed };
 
-    pub(in crate::commands) async fn of(cluster: &mut Cluster, topic: &str) -> Self {
+    /// `sent` is the compression of the import.
+    pub(in crate::commands) async fn of(cluster: &mut Cluster, topic: &str, sent: StoredCompression) -> Self {
         let configs = cluster.visible_configs(topic).await;
-        let is_stamped = configs
-            .iter()
-            .any(|it| it.name == "message.timestamp.type" && it.value.as_deref() == Some("LogAppendTime"));
+        let value = |name: &str| configs.iter().find(|it| it.name == name)?.value.as_deref();
+        let level = |name| value(name).and_then(|it| it.parse::<i32>().ok());
+        let is_stamped = value("message.timestamp.type") == Some("LogAppendTime");
+        let compression = match value("compression.type") {
+            Some("uncompressed") => StoredCompression::Uncompressed,
+            Some("gzip") => StoredCompression::Gzip(
+                level("compression.gzip.level").and_then(|it| it.try_into().ok()).unwrap_or(6),
+            ),
+            Some("snappy") => StoredCompression::Snappy,
+            Some("lz4") => StoredCompression::Lz4,
+            Some("zstd") => StoredCompression::Zstd(level("compression.zstd.level").unwrap_or(3)),
+            _ => sent,
+        };
         let policy = Policy::of(&configs);
         Self {
             max_age_ms: if is_stamped { Some(i64::MAX) } else { policy.retention_ms() },
-            max_bytes: policy.retention_bytes(),
+            max_bytes: policy.retention_bytes().filter(|limit| *limit < i64::MAX),
+            compression,
         }
     }
 
@@ -45,7 +61,7 @@ impl Expiry {
         }
     }
 
-    /// Adds a batch to the bytes that the import has for each partition.
+    /// Adds a batch to the bytes that the import has for each partition. Retention counts them as stored.
     pub(in crate::commands) fn check_size(
         self,
         batch: &BTreeMap<i32, Vec<Record>>,
@@ -54,7 +70,7 @@ impl Expiry {
         let Some(limit) = self.max_bytes else { return Ok(()) };
         for (partition, records) in batch {
             let bytes = imported_bytes.entry(*partition).or_default();
-            *bytes += records.iter().map(Record::size).sum::<usize>();
+            *bytes += encode(records, Sequence::NONE, self.compression).len();
             if *bytes as i64 > limit {
                 let fault = format!("the records are too many for partition {partition}");
                 return Err(refusal(&fault, "retention.bytes", limit));
@@ -81,7 +97,7 @@ mod tests {
         let now_ms = 10 * SHORT_RETENTION_MS;
         let accepts = |max_age_ms, timestamp_ms| {
             let record = Record { timestamp_ms, ..Record::default() };
-            Expiry { max_age_ms, max_bytes: None }.check_age(&record, now_ms).is_ok()
+            Expiry { max_age_ms, ..Expiry::ALLOWED }.check_age(&record, now_ms).is_ok()
         };
         assert!(accepts(Some(5), now_ms - 5) && !accepts(Some(5), now_ms - 6));
         assert!(accepts(Some(5), -1) && accepts(Some(i64::MAX), 0));
@@ -92,7 +108,8 @@ mod tests {
 
     #[test]
     fn the_batches_of_each_partition_add_up() {
-        let expiry = Expiry { max_age_ms: None, max_bytes: Some(2 * Record::default().size() as i64) };
+        let batch = encode(&[Record::default()], Sequence::NONE, StoredCompression::Uncompressed);
+        let expiry = Expiry { max_bytes: Some(2 * batch.len() as i64), ..Expiry::ALLOWED };
         let mut imported = BTreeMap::new();
         let verdicts = [0, 1, 0, 1, 0].map(|partition| {
             expiry.check_size(&[(partition, vec![Record::default()])].into(), &mut imported).is_ok()

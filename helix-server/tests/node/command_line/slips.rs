@@ -90,6 +90,25 @@ async fn an_import_stops_before_records_that_retention_would_delete() {
 }
 
 #[tokio::test]
+async fn an_import_counts_its_bytes_as_the_topic_stores_them() {
+    let cluster = Cluster::start(&[]).await;
+    let lines = format!("{{\"value\":\"{}\"}}\n", "x".repeat(1000)).repeat(30);
+    for (topic, sent, stored, fits) in [
+        ("sent", "zstd", "producer", true),
+        ("packed", "none", "gzip", true),
+        ("unpacked", "zstd", "uncompressed", false),
+    ] {
+        let configs = format!("--config retention.bytes=10000 --config compression.type={stored}");
+        cluster.run(&format!("topics create {topic} -p 1 {configs}")).ok();
+        let import = cluster.run_with(&format!("produce {topic} --input json -z {sent}"), &lines);
+        match fits {
+            true => assert_has(import.ok(), "30 records written"),
+            false => assert_has(import.error(), "retention.bytes is "),
+        }
+    }
+}
+
+#[tokio::test]
 async fn input_that_is_nearly_right_is_noticed() {
     let cluster = Cluster::start(&[]).await;
     cluster.run("topics create t -p 1").ok();
