@@ -1,7 +1,7 @@
 //! The task that runs a node's passes, a few at a time and the dirtiest partition first.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use super::pass;
 use super::snapshot_transfer::SnapshotTransfers;
 use crate::backoff::Backoff;
 use crate::config::compaction::ByteRate;
+use crate::entry::ToWal;
 use crate::ordered::OrderBy;
 use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
@@ -25,6 +26,10 @@ use crate::shard::repair::Repairs;
 
 /// The disk is short of space if producers cannot use the space of this many cleaned segments.
 const SHORT_SEGMENTS: u64 = 8;
+/// A short disk would gain too little from logs that together have at most this share of a cleaned segment.
+const NEGLIGIBLE_PARTS: u64 = 16;
+/// Passes end a shortage and producers bring it back, so the log reports it only once in this time.
+const WARNING_PAUSE: Duration = Duration::from_secs(3600);
 /// A pass reads the whole partition, so one that fails is repeated ever more rarely, down to once in this time.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -38,11 +43,15 @@ pub(crate) struct Worker {
     repairs: Repairs,
     /// For a partition whose last pass failed: when the next may begin, the later pauses, and its [`state_of`].
     failures: HashMap<GroupId, (Instant, Backoff, (u64, i64))>,
+    /// The replicas that spare their newest records even on a short disk, as of this check.
+    negligible: Arc<BTreeSet<GroupId>>,
+    /// When the log last said that a short disk takes spared records.
+    warned: Option<Instant>,
 }
 
 impl Worker {
     pub(crate) fn new(parts: CompactionParts, transfers: SnapshotTransfers, repairs: Repairs) -> Self {
-        Self { parts, transfers, repairs, failures: HashMap::new() }
+        Self { parts, transfers, repairs, failures: HashMap::new(), negligible: Arc::default(), warned: None }
     }
 
     /// Runs until the task is aborted.
@@ -73,6 +82,7 @@ impl Worker {
         });
         let views = self.parts.partitions.all();
         views.iter().filter(|view| view.config().compacts).for_each(|view| self.note_copied(view));
+        self.negligible = Arc::new(negligible(&self.parts, &views));
         let mut due = self.due(views).await;
         // Once the largest have made room, the others spare their newest records again.
         due.order_by_key(|plan| (Reverse((plan.urgent_bytes, plan.dirty_ppm)), plan.view.group));
@@ -86,14 +96,28 @@ impl Worker {
             // The passes before it may have taken long.
             if let Some(plan) = self.due(vec![earlier.view]).await.pop() {
                 let is_urgent = is_short(&self.parts, self.parts.wal(&plan.view));
-                if is_urgent {
-                    self.parts.env.show_path("compacted_for_space");
+                if plan.urgent_bytes > 0 {
+                    self.report_shortage(&plan.view);
                 }
                 running.push(compact(self.parts.clone(), plan, is_urgent));
             }
         }
         while let Some(ended) = running.next().await {
             self.finish(ended);
+        }
+    }
+
+    fn report_shortage(&mut self, view: &PartitionView) {
+        self.parts.env.show_path("compacted_for_space");
+        if view.config().compaction.spares_newest
+            && self.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE)
+        {
+            self.warned = Some(Instant::now());
+            warn!(
+                group = %view.group,
+                "disk space is short, so compaction takes the newest records of the largest partitions too, and \
+                 their consumers may miss updates: add disk space, or lower segment.bytes"
+            );
         }
     }
 
@@ -132,9 +156,10 @@ impl Worker {
             is_source: false,
         };
         let (parts, transfers, repairs) = (self.parts.clone(), self.transfers.clone(), self.repairs.clone());
+        let negligible = Arc::clone(&self.negligible);
         let plan = move |view: Arc<PartitionView>| {
-            let (is_source, is_disk_short) =
-                (transfers.is_source(view.group), is_short(&parts, parts.wal(&view)));
+            let is_source = transfers.is_source(view.group);
+            let is_disk_short = !negligible.contains(&view.group) && is_short(&parts, parts.wal(&view));
             let plan = due::plan(&parts, &view, Circumstances { is_source, is_disk_short, ..now });
             let activity = match &plan {
                 Ok(None) => Activity::Idle,
@@ -198,6 +223,24 @@ async fn compact(parts: CompactionParts, plan: PassPlan, is_urgent: bool) -> End
 
 fn state_of(view: &PartitionView) -> (u64, i64) {
     (view.clean_section().version, view.log_start())
+}
+
+/// The smallest logs of each disk. Their sum counts, because many small ones can fill a disk.
+fn negligible(parts: &CompactionParts, views: &[Arc<PartitionView>]) -> BTreeSet<GroupId> {
+    let sparing =
+        views.iter().filter(|view| view.config().compacts && view.config().compaction.spares_newest);
+    let logs = sparing.filter_map(|view| {
+        Some((view.dir(), parts.wal(view).bounds(view.group.to_wal())?.bytes, view.group))
+    });
+    let (mut groups, mut sums) = (BTreeSet::new(), HashMap::<usize, u64>::new());
+    for (dir, bytes, group) in BTreeSet::from_iter(logs) {
+        let sum = sums.entry(dir).or_default();
+        *sum += bytes;
+        if *sum <= parts.sizes.piece_bytes / NEGLIGIBLE_PARTS {
+            groups.insert(group);
+        }
+    }
+    groups
 }
 
 fn is_short(parts: &CompactionParts, wal: &Wal) -> bool {

@@ -130,11 +130,20 @@ fn a_pass_needs_no_room_for_all_keys() {
 
 #[test]
 fn only_the_replica_with_a_short_disk_spares_nothing_and_it_waits_for_no_check() {
+    assert_left_on_a_short_disk(2000, &[1]);
+}
+
+#[test]
+fn a_short_disk_takes_no_spared_records_that_free_next_to_nothing() {
+    assert_left_on_a_short_disk(1, &[0, 1]);
+}
+
+fn assert_left_on_a_short_disk(value_bytes: usize, left: &[i64]) {
     block_on(async {
         let mut world = cluster().await;
         let table = table(&world).await;
         admin::configure(&world.nodes, Some(TABLE), &[("segment.ms", "3600000")]).await;
-        put(&world, &[("a", Some("1")), ("a", Some("2"))]).await;
+        put(&world, &[("a", Some(&"1".repeat(value_bytes))), ("a", Some("2"))]).await;
         admin::configure(&world.nodes, None, &[("log.cleaner.backoff.ms", "300000")]).await;
         settle().await;
         assert_eq!(offsets(&table, 2).await, [0, 1]);
@@ -143,7 +152,7 @@ fn only_the_replica_with_a_short_disk_spares_nothing_and_it_waits_for_no_check()
         // A follower with a full disk serves no consumers.
         world.machines[2].repair_disks();
         tokio::time::sleep(120 * SETTLED).await;
-        assert_eq!([offsets(&table, 0).await, offsets(&table, 2).await], [vec![0, 1], vec![1]]);
+        assert_eq!([offsets(&table, 0).await, offsets(&table, 2).await], [&[0, 1], left]);
     });
 }
 
