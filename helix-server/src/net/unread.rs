@@ -31,3 +31,46 @@ pub(super) fn everything(
         coordinators: image.topic_named(GROUPS_TOPIC).map_or(0, |topic| topic.partitions.len()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use helix_raft::{Incarnation, ReplicaId};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
+    use crate::ids::NodeId;
+
+    #[test]
+    fn topics_that_delete_by_size_are_left_out() {
+        let mut image = ClusterImage::empty();
+        let node = BrokerRegistration {
+            node: NodeId(1),
+            replica: ReplicaId(1),
+            incarnation: Incarnation(1),
+            host: "h".into(),
+            port: 9092,
+            rack: None,
+        };
+        image.apply(MetadataCommand::RegisterBroker(node)).unwrap();
+        let topics = [("compact,delete", "1000"), ("compact,delete", "-1"), ("compact", "1000")];
+        let groups = topics.map(|(policy, bytes)| {
+            let (name, configs) = (
+                format!("t{}", image.topics().count()),
+                [("cleanup.policy", policy), ("retention.bytes", bytes)],
+            );
+            let topic = NewTopic {
+                name: name.clone(),
+                topic_id: Uuid::new_v4(),
+                partitions: 1,
+                replication_factor: 1,
+                assignments: None,
+                configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            };
+            image.apply(MetadataCommand::CreateTopic(topic)).unwrap();
+            image.topic_named(&name).unwrap().partitions[0].group
+        });
+        let unread = everything(&image, &BrokerConfig::default(), groups.into());
+        assert_eq!(groups.map(|group| unread.first.get(&group).copied()), [None, Some(0), Some(0)]);
+    }
+}

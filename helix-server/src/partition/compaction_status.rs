@@ -45,6 +45,8 @@ pub(crate) struct CompactionStatus {
     pub(crate) copied_end: Option<i64>,
     /// The end of a clean section that may hold spared records, and since when it has.
     pub(crate) spares_section_since: Option<(i64, i64)>,
+    /// The largest `segment.bytes` by which records are spared since the last pass began; 0 if none are.
+    pub(crate) spared_bytes: u64,
     /// The clean section has no bytes of the records below this offset.
     pub(crate) purged_start: i64,
     /// The leader has found that its permission fits this `min.compaction.lag.ms`.
@@ -61,6 +63,11 @@ impl CompactionStatus {
     /// [`Self::kept`], unless the batch has been deleted since.
     pub(crate) fn kept_from(&self, log_start: i64) -> Option<(KeptBatch, Option<i64>)> {
         self.kept.clone().filter(|(batch, _)| batch.offsets.end > log_start)
+    }
+
+    /// Records that a larger setting has spared stay until the next pass.
+    pub(crate) fn note_spared(&mut self, bytes: u64) {
+        self.spared_bytes = self.spared_bytes.max(bytes);
     }
 
     /// A pass stays due from the first time that it was, through failures and new attempts.

@@ -1,9 +1,10 @@
 //! Finds offsets by the age and size of what follows them, for retention and compaction. Blocks.
 
-use helix_raft::{GroupId, Index};
+use helix_raft::{GroupId, Index, planted};
 use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
 use super::clean_section::{in_segment, page_at, with_clean_section};
+use super::room::Room;
 use super::trimmed_end;
 use crate::entry::ToWal;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
@@ -62,14 +63,19 @@ fn log_start_with(
             });
         }
         if let Ok(bytes) = u64::try_from(limits.retention_bytes) {
+            let room =
+                Room::of(wal, view, section).filter(|_| trimmed == 0 && !planted("retention-counts-spared"));
+            let bytes = room.map_or(Ok(bytes), Room::most_bytes)?;
             start = start.max(match first_of_newest(wal, view.group, bytes)? {
                 Some(offset) => offset,
                 None if trimmed > 0 => {
-                    let left_bytes = bytes.saturating_sub(wal.log_bytes(view.group.to_wal())?);
-                    view.segments().first_of_newest(trimmed, left_bytes)
+                    view.segments().first_of_newest(trimmed, beside_log(wal, view, bytes)?)
                 }
-                None => first_of_newest_in_section(wal, view, section, bytes)?,
+                None => first_of_newest_in_section(wal, view, section, beside_log(wal, view, bytes)?)?,
             });
+            if let Some(bytes) = room.map_or(Ok(None), Room::section_limit)? {
+                start = start.max(first_of_newest_in_section(wal, view, section, bytes)?);
+            }
         }
         Ok(Some(start.min(end)).filter(|start| *start > current))
     })
@@ -141,17 +147,21 @@ fn first_young_in_section(
     Ok(None)
 }
 
-/// Where the pages begin that hold the newest `bytes` together with the whole log; 0 if all of them are needed.
+/// What the log leaves of these bytes.
+fn beside_log(wal: &Wal, view: &PartitionView, bytes: u64) -> Result<u64, ReadError> {
+    match wal.log_bytes(view.group.to_wal()) {
+        Err(ReadError::UnknownGroup(_)) => Ok(bytes),
+        log_bytes => Ok(bytes.saturating_sub(log_bytes?)),
+    }
+}
+
+/// Where the pages begin that hold the newest bytes of the clean section; 0 if all of them are needed.
 fn first_of_newest_in_section(
     wal: &Wal,
     view: &PartitionView,
     section: &CleanSection,
-    bytes: u64,
+    mut left_bytes: u64,
 ) -> Result<i64, ReadError> {
-    let mut left_bytes = match wal.log_bytes(view.group.to_wal()) {
-        Err(ReadError::UnknownGroup(_)) => bytes,
-        log_bytes => bytes.saturating_sub(log_bytes?),
-    };
     for segment in section.segments.iter().rev() {
         if left_bytes <= segment.bytes {
             return in_segment(wal, view, segment, |segment| {

@@ -8,6 +8,7 @@ pub(crate) mod dirt;
 pub(crate) mod limits;
 pub(crate) mod lost_markers;
 pub(crate) mod records;
+pub(crate) mod room;
 pub(crate) mod salvage;
 
 use helix_wal::Wal;

@@ -11,6 +11,7 @@ use crate::partition::clean_section::CleanSection;
 use crate::partition::compaction_status::CompactionStatus;
 use crate::partition::reader::dirt::Dirt;
 use crate::partition::reader::limits;
+use crate::partition::reader::room::Room;
 use crate::partition::view::PartitionView;
 
 /// What the decision depends on, besides the partition.
@@ -43,6 +44,8 @@ pub(super) struct PassPlan {
     pub(super) leaves_overdue: bool,
     /// The first cleaned segment may have deleted records, which have a deadline too.
     pub(super) purges: bool,
+    /// `segment.bytes` if the pass spares records, and else 0.
+    pub(super) spared_bytes: u64,
     rules: TopicCompaction,
     segment_bytes: usize,
 }
@@ -86,7 +89,9 @@ pub(super) fn plan(
     let CompactionStatus { purged_start, last_pass_ms, .. } = *view.compaction_status();
     let purges = rules.max_lag_ms < i64::MAX && (purged_start + 1..section.end).contains(&start);
     let must_purge = purges && last_pass_ms.is_none_or(|at_ms| now.now_ms - at_ms >= rules.max_lag_ms);
-    let is_urgent = now.is_disk_short || is_overdue;
+    let room = Room::of(parts.wal(view), view, &section);
+    let is_too_large = room.map_or(Ok(false), Room::needs_pass)?;
+    let is_urgent = now.is_disk_short || is_overdue || is_too_large;
     let is_due = |end| {
         let is_dirty = dirt.bytes(end) >= rules.min_dirty_bytes && dirt.ppm(end) >= rules.min_dirty_ppm;
         (is_urgent && end > first_dirty) || has_expired || is_unfinished || is_dirty || must_purge
@@ -95,10 +100,14 @@ pub(super) fn plan(
     if !is_due(allowed.end) {
         return Ok(None);
     }
-    let spares = rules.spares_newest && !now.is_disk_short;
-    let spared = if spares { spared::start(parts, view, first_dirty, is_overdue)? } else { i64::MAX };
-    if (spares && spared::reach_into(view, &section, spared, now.now_ms)) || !is_due(allowed.end.min(spared))
-    {
+    let free_bytes = room.map_or(u64::MAX, Room::free_bytes);
+    let spares = rules.spares_newest && !now.is_disk_short && free_bytes > 0;
+    let spared =
+        if spares { spared::start(parts, view, first_dirty, is_overdue, free_bytes)? } else { i64::MAX };
+    let spared_bytes = if spared < allowed.end { config.segment_bytes as u64 } else { 0 };
+    view.compaction_status().note_spared(spared_bytes);
+    let spares_section = spares && !is_too_large && spared::reach_into(view, &section, spared, now.now_ms);
+    if spares_section || !is_due(allowed.end.min(spared)) {
         return Ok(None);
     }
     // The leader withdraws a permission only at its next check.
@@ -119,7 +128,8 @@ pub(super) fn plan(
         end,
         expired_end,
         dirty_ppm: dirt.ppm(end),
-        urgent_bytes: if now.is_disk_short { dirt.bytes(end) } else { 0 },
+        urgent_bytes: if now.is_disk_short { dirt.bytes(end).max(1) } else { 0 },
+        spared_bytes,
         rules,
         segment_bytes: config.segment_bytes,
         purges,

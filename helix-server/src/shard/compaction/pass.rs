@@ -59,6 +59,7 @@ pub(super) async fn run(
     if plan.purges {
         status.purged_start = plan.start;
     }
+    status.spared_bytes = plan.spared_bytes;
     status.last_pass_ms = Some(parts.env.unix_ms());
     status.freed_bytes += bytes_before.saturating_sub(plan.view.clean_section().bytes());
     status.keyless_records += keyless_records;

@@ -13,12 +13,13 @@ use crate::partition::reader::limits;
 use crate::partition::view::PartitionView;
 
 /// Where the spared entries begin; `i64::MAX` if there are none. `is_overdue` says that the maximum lag has
-/// passed for the record at `first_dirty`.
+/// passed for the record at `first_dirty`. `free_bytes` is what `retention.bytes` leaves for them.
 pub(super) fn start(
     parts: &CompactionParts,
     view: &PartitionView,
     first_dirty: i64,
     is_overdue: bool,
+    free_bytes: u64,
 ) -> Result<i64, ReadError> {
     let (config, ages) = (view.config(), parts.ages(view.dir()));
     let age_ms = longest_ms(&config, is_overdue);
@@ -26,7 +27,7 @@ pub(super) fn start(
         true => ages.stamped_within(view, first_dirty, age_ms)?,
         false => ages.arrived_within(view, age_ms)?,
     };
-    let most_bytes = most_bytes(&config, view.clean_section().bytes());
+    let most_bytes = free_bytes.min(config.segment_bytes as u64);
     let by_size = limits::first_of_newest(parts.wal(view), view.group, most_bytes)?.unwrap_or(0);
     // The deadline of a record doesn't start again on a replica that has got it late.
     let copied_end = view.compaction_status().copied_end.filter(|end| is_overdue && *end > first_dirty);
@@ -60,11 +61,4 @@ pub(super) fn reach_into(
 fn longest_ms(config: &TopicConfig, is_overdue: bool) -> i64 {
     // With the whole lag, further records would be overdue at the next check.
     config.compaction.segment_ms.min(config.compaction.max_lag_ms / if is_overdue { 2 } else { 1 })
-}
-
-/// `retention.bytes` would delete the only values of older keys. So spared updates leave room for the clean
-/// section, and for as many dirty bytes, which begin the next pass by default.
-fn most_bytes(config: &TopicConfig, clean_bytes: u64) -> u64 {
-    let room = |retention_bytes: u64| retention_bytes.saturating_sub(2 * clean_bytes) / 2;
-    u64::try_from(config.retention_bytes).map_or(u64::MAX, room).min(config.segment_bytes as u64)
 }

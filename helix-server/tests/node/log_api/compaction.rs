@@ -136,21 +136,18 @@ async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_
 }
 
 #[tokio::test]
-async fn only_the_newest_segment_bytes_are_spared_and_they_leave_room_under_retention_bytes() {
-    for (setting, left) in
-        [("log.segment.bytes=1048576", "0x 2a 3a 4a 5a 6a"), ("log.retention.bytes=2097152", "0x 4a 5a 6a")]
-    {
-        let cluster = Cluster::start(&[AT_ONCE[0], AT_ONCE[1], EAGER[0], EAGER[1], ANY_TIME, setting]).await;
-        let mut connection = cluster.node.connect_to(TOPIC).await;
-        for key in ["x", "a", "a", "a", "a", "a", "a"] {
-            let large = Record { value: Some(vec![1; 280_000].into()), ..record(0, 1000, Some(key)) };
-            put_batch(&mut connection, batch(&[large])).await;
-        }
-        // Followers keep no more than the clean section has, which is less.
-        until_table(&mut connection, left).await;
-        until_state(&cluster.node, "too_new").await;
-        assert_eq!(table(&mut connection).await, left, "{setting}");
+async fn only_the_newest_segment_bytes_are_spared() {
+    let size = "log.segment.bytes=1048576";
+    let cluster = Cluster::start(&[AT_ONCE[0], AT_ONCE[1], EAGER[0], EAGER[1], ANY_TIME, size]).await;
+    let mut connection = cluster.node.connect_to(TOPIC).await;
+    for key in ["x", "a", "a", "a", "a", "a", "a"] {
+        let large = Record { value: Some(vec![1; 280_000].into()), ..record(0, 1000, Some(key)) };
+        put_batch(&mut connection, batch(&[large])).await;
     }
+    // Followers keep no more than the clean section has, which is less.
+    until_table(&mut connection, "0x 2a 3a 4a 5a 6a").await;
+    until_state(&cluster.node, "too_new").await;
+    assert_eq!(table(&mut connection).await, "0x 2a 3a 4a 5a 6a");
 }
 
 const AT_ONCE: [&str; 3] =
