@@ -49,12 +49,13 @@ names. An empty variable counts as missing, so use the file or `--set` for an em
 | enforced ACLs | `authorizer.class.name=`, with an empty value, and no `super.users` |
 | a listener with logins or client certificates | `listeners`, and for that listener its protocol or `ssl.client.auth` |
 | a listener with TLS | `listeners` |
+| HTTP with TLS | `helix.http.ssl.keystore.location=`, with an empty value |
 | a listener's `ssl.principal.mapping.rules`, or its own `ssl.truststore.location` | that property |
 | `helix.console.enable=false` | `helix.console.enable` |
 | single sign-on, beside a listener without logins | `helix.console.oidc.client.id=`, with an empty value |
 | a list of those who may sign in to the console | `helix.console.oidc.allowed.groups=`, with an empty value |
 | `helix.peer.security=tls` | `helix.peer.security` |
-| `max.connections.per.ip=0` | `max.connections.per.ip` |
+| `max.connections.per.ip=0`, or a 0 in `max.connections.per.ip.overrides` | that property, which for the overrides may be empty |
 ";
 
 const TOPICS_HEAD: &str = "

@@ -18,6 +18,8 @@ pub(super) const LISTENERS: &str = "listeners";
 pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const PEER_SECURITY: &str = "helix.peer.security";
 pub(super) const PER_ADDRESS: &str = "max.connections.per.ip";
+pub(super) const OF_ADDRESSES: &str = "max.connections.per.ip.overrides";
+pub(super) const HTTP_KEYSTORE: &str = "helix.http.ssl.keystore.location";
 pub(super) const CONSOLE: &str = "helix.console.enable";
 pub(super) const SIGN_ON_CLIENT: &str = "helix.console.oidc.client.id";
 pub(super) const ALLOWED_GROUPS: &str = "helix.console.oidc.allowed.groups";
@@ -43,7 +45,7 @@ pub(super) const KEEPING: [&str; 11] = [
     "producer.id.expiration.ms",
     "transactional.id.expiration.ms",
 ];
-const GUARDING: [&str; 10] = [
+const GUARDING: [&str; 12] = [
     AUTHORIZER,
     AUTHORIZER_MODE,
     ALLOW_EVERYONE,
@@ -51,12 +53,14 @@ const GUARDING: [&str; 10] = [
     PROTOCOL_MAP,
     PEER_SECURITY,
     PER_ADDRESS,
+    OF_ADDRESSES,
+    HTTP_KEYSTORE,
     CONSOLE,
     SIGN_ON_CLIENT,
     ALLOWED_GROUPS,
 ];
 /// An empty value of these ends a guard by name. Other empty values set nothing.
-const ENDED_BY_EMPTY: [&str; 3] = [AUTHORIZER, SIGN_ON_CLIENT, ALLOWED_GROUPS];
+const ENDED_BY_EMPTY: [&str; 5] = [AUTHORIZER, OF_ADDRESSES, HTTP_KEYSTORE, SIGN_ON_CLIENT, ALLOWED_GROUPS];
 /// A property, and a name that counts if it is not set. In descending order of precedence.
 const FALLBACKS: [(&str, &str); 3] = [
     (RETENTION, "log.retention.minutes"),
@@ -179,6 +183,11 @@ pub(super) fn has_overridden(registered: &Registered) -> bool {
 /// Whether one of [`CLOSING`] had its closing value at the `earlier` start, and has lost it.
 pub(super) fn has_opened(config: &ServerConfig, name: &str, earlier: &Registered) -> bool {
     earlier.get(CLOSED_BY).is_some_and(|names| names.lines().any(|it| it == name)) && !closes(config, name)
+}
+
+/// Whether the `earlier` start has registered which of [`CLOSING`] it had. Releases up to 0.4.0 don't.
+pub(super) fn knows_closing(earlier: &Registered) -> bool {
+    earlier.contains_key(CLOSED_BY)
 }
 
 fn closes(config: &ServerConfig, name: &str) -> bool {

@@ -2,9 +2,10 @@
 
 use super::agreement::{Declared, login_guard};
 use super::authorizer::AuthorizerMode;
+use super::classes::HAS_BANS;
 use super::lines::{
-    self, ALLOW_EVERYONE, AUTHORIZER, AUTHORIZER_MODE, CLIENT_AUTH, CONSOLE, LISTENERS, Lines, PEER_SECURITY,
-    PER_ADDRESS, PROTOCOL_MAP, SIGN_ON_CLIENT,
+    self, ALLOW_EVERYONE, AUTHORIZER, AUTHORIZER_MODE, CLIENT_AUTH, CONSOLE, LISTENERS, Lines, OF_ADDRESSES,
+    PEER_SECURITY, PER_ADDRESS, PROTOCOL_MAP, SIGN_ON_CLIENT,
 };
 use super::listeners::ListenerConfig;
 use super::restricting::{self, RESTRICTED_BY, Restriction};
@@ -22,6 +23,7 @@ struct Lost<'a> {
 /// The reasons why the node must not start. `has_enforced` tells whether its authorizer denied anything.
 pub(crate) fn refusals(config: &ServerConfig, earlier: &Declared, has_enforced: bool) -> Vec<String> {
     let mut lost = of_node(config, earlier, has_enforced);
+    lost.extend(of_addresses(config, earlier));
     lost.extend(of_listeners(config, earlier));
     // A listener that has lost its logins says the most, so it stands for its lost TLS too.
     let restrictions = of_restrictions(config, earlier)
@@ -54,7 +56,6 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
             PEER_SECURITY,
             "plain",
         ),
-        (opened(PER_ADDRESS), "accepted only listed addresses", PER_ADDRESS, "2147483647"),
         (opened(CONSOLE), "served no console", CONSOLE, "true"),
         (
             had("helix.console.oidc.issuer") && has_open_console,
@@ -69,6 +70,20 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
         open_value: value.to_owned(),
     };
     guards.into_iter().filter(|(is_lost, ..)| *is_lost).map(lost).collect()
+}
+
+fn of_addresses<'a>(config: &'a ServerConfig, earlier: &Declared) -> Option<Lost<'a>> {
+    let (limits, earlier) = (config.broker.connection_limits(), &earlier.compared);
+    let has_lost_bans = earlier.contains_key(HAS_BANS) && !limits.shuts_out();
+    // 0.4.0 registers only that a node had bans. Each form of them needs the line with the addresses.
+    let may_have_had_list = has_lost_bans && !lines::knows_closing(earlier) && !limits.overrides.is_empty();
+    let (name, open_value) = if may_have_had_list || lines::has_opened(config, PER_ADDRESS, earlier) {
+        (PER_ADDRESS, "2147483647")
+    } else {
+        has_lost_bans.then_some((OF_ADDRESSES, ""))?
+    };
+    let what = "refused some addresses".to_owned();
+    Some(Lost { what, lines: Lines::of(config, name), open_value: open_value.to_owned() })
 }
 
 fn of_restrictions<'a>(config: &'a ServerConfig, earlier: &Declared) -> impl Iterator<Item = Lost<'a>> {
@@ -194,6 +209,8 @@ mod tests {
                 "max.connections.per.ip=0",
                 "max.connections.per.ip=2147483647",
             ),
+            ("", "max.connections.per.ip.overrides=192.0.2.7:0", "max.connections.per.ip.overrides="),
+            ("", "helix.http.ssl.keystore.location=k", "helix.http.ssl.keystore.location="),
         ] {
             let before = format!("{stays} {lost}");
             assert_eq!(refused(&before, &before), [""; 0]);
@@ -212,6 +229,20 @@ mod tests {
                     ssl.client.auth=required ssl.truststore.location=t listener.name.a.ssl.truststore.location=own";
         assert_eq!(refused(both, both), [""; 0]);
         assert_eq!(refused(both, &both.replace("=own", "=renewed")), [""; 0]);
+    }
+
+    #[test]
+    fn the_bans_that_the_last_release_has_registered_are_guarded() {
+        let compared = [(HAS_BANS.to_owned(), true.to_string())].into();
+        let earlier = Declared { compared, ..Declared::default() };
+        let refused = |now: &str| refusals(&config(now), &earlier, false).concat();
+        let list = "max.connections.per.ip.overrides=127.0.0.1:9";
+        assert!(refused("").ends_with("`--set max.connections.per.ip.overrides=`"));
+        assert!(refused(list).ends_with("`--set max.connections.per.ip=2147483647`"));
+        for limit in [0, i32::MAX] {
+            assert_eq!(refused(&format!("{list} max.connections.per.ip={limit}")), "");
+        }
+        assert_eq!(refused("max.connections.per.ip.overrides="), "");
     }
 
     #[test]

@@ -85,7 +85,7 @@ pub use registry_url::RegistryUrl;
 pub use resolve::{Gathered, resolve};
 pub use settings::{SETTINGS, ServerConfig, Setting};
 pub use value::{
-    CompressionType, DiskReplacement, GzipLevel, LogFormat, ReplicaSelector, StoredCompression,
+    CompressionType, DiskReplacement, GzipLevel, LogFormat, OptionalPath, ReplicaSelector, StoredCompression,
     TimestampRule, TimestampType, WriteDurability,
 };
 

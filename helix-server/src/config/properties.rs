@@ -17,7 +17,9 @@ use super::node_options::NodeOptions;
 use super::registry_url::RegistryUrl;
 use super::sign_on::{LogoutUrl, Names, SafeUrl, SignOnConfig};
 use super::topic_defaults::TopicDefaults;
-use super::value::{CompressionType, GzipLevel, NOT_SET, ReplicaSelector, TimestampType, Value};
+use super::value::{
+    CompressionType, GzipLevel, NOT_SET, OptionalPath, ReplicaSelector, TimestampType, Value,
+};
 use super::{tiering, topic};
 use crate::security::principal::Principal;
 
@@ -806,9 +808,8 @@ properties! {
     /// folder with `ca.crt`. Anyone with a certificate from this CA can act as a node.
     "helix.peer.ssl.truststore.location" => peer_truststore: Option<PathBuf> = None, "", None;
     /// Key and certificate of the HTTP address, which then uses TLS: a PEM file, or a folder with `tls.key`
-    /// and
-    /// `tls.crt`.
-    "helix.http.ssl.keystore.location" => http_keystore: Option<PathBuf> = None, "", None;
+    /// and `tls.crt`.
+    "helix.http.ssl.keystore.location" => http_keystore: OptionalPath = OptionalPath(None), "", None;
     /// Whether the HTTP address serves the [console](console.md). It requires authentication, except on the
     /// addresses of listeners that need none.
     "helix.console.enable" => console_enable: bool = true, "", None;

@@ -1,7 +1,9 @@
 //! The lines that narrow who gets into a node, or as whom, although the node is closed without them too.
 //! Pure.
 
-use super::lines::{self, ALLOWED_GROUPS, CLIENT_AUTH, LISTENERS, Lines, MAPPING_RULES, TRUSTSTORE};
+use super::lines::{
+    self, ALLOWED_GROUPS, CLIENT_AUTH, HTTP_KEYSTORE, LISTENERS, Lines, MAPPING_RULES, TRUSTSTORE,
+};
 use super::listeners::{ClientAuth, ListenerConfig};
 use super::settings::ServerConfig;
 use crate::security::principal_rules::PrincipalRules;
@@ -31,7 +33,7 @@ pub(super) struct Restriction<'a> {
 
 pub(super) fn all(config: &ServerConfig) -> Vec<Restriction<'_>> {
     let of_listeners = config.listeners.iter().flat_map(|listener| of_listener(config, listener));
-    of_listeners.chain(of_encryption(config)).chain(of_sign_on(config)).collect()
+    of_listeners.chain(of_encryption(config)).chain([of_http(config)]).chain(of_sign_on(config)).collect()
 }
 
 /// What the node registers of them.
@@ -93,6 +95,16 @@ fn of_encryption(config: &ServerConfig) -> Option<Restriction<'_>> {
         lines: Lines::of(config, LISTENERS),
         open_value: format!("PLAINTEXT://{}", config.listeners.first()?.listen),
     })
+}
+
+/// Passwords and tokens reach the console and the schema registry over HTTP.
+fn of_http(config: &ServerConfig) -> Restriction<'_> {
+    Restriction {
+        what: "served HTTP with TLS".to_owned(),
+        standing: if config.broker.http_keystore.0.is_some() { Standing::Whole } else { Standing::Absent },
+        lines: Lines::of(config, HTTP_KEYSTORE),
+        open_value: String::new(),
+    }
 }
 
 fn of_sign_on(config: &ServerConfig) -> Option<Restriction<'_>> {

@@ -207,6 +207,23 @@ impl Value for PathBuf {
     }
 }
 
+/// A path that an empty value turns off by name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OptionalPath(pub Option<PathBuf>);
+
+impl Value for OptionalPath {
+    const TYPE: &'static str = PathBuf::TYPE;
+    const KIND: ConfigKind = PathBuf::KIND;
+
+    fn read(text: &str, range: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        if text.trim().is_empty() { Ok(Self(None)) } else { Value::read(text, range).map(Self) }
+    }
+
+    fn show(&self) -> String {
+        self.0.show()
+    }
+}
+
 impl Value for TimestampType {
     const TYPE: &'static str = "`CreateTime` or `LogAppendTime`";
     const KIND: ConfigKind = ConfigKind::String;

@@ -50,7 +50,7 @@ pub(super) async fn announce(
         return;
     }
     let kafka = &config.usual_listener().advertise;
-    let scheme = if config.broker.http_keystore.is_some() { "https" } else { "http" };
+    let scheme = if config.broker.http_keystore.0.is_some() { "https" } else { "http" };
     let url = |at: &HostPort| {
         format!(
             "{scheme}://{}",

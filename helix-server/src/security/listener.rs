@@ -119,6 +119,7 @@ impl Security {
         let http = config
             .broker
             .http_keystore
+            .0
             .clone()
             .map(|store| TlsIdentity::open_with(TlsFiles::of(store), credentials.of_http.clone(), now_s));
         let http = http.transpose();
