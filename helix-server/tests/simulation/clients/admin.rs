@@ -27,7 +27,7 @@ use crate::witness::Path;
 const CREATE_VERSION: i16 = 6;
 const DELETE_VERSION: i16 = 6;
 const ELECT_VERSION: i16 = 2;
-const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 pub(crate) const ISR_SHRINK: &str = "helix.isr.shrink.enable";
 /// These have an effect only in schedules with a store.
@@ -220,12 +220,11 @@ pub(crate) async fn configure(nodes: &Nodes, topic: Option<&str>, configs: &[(&'
     .await;
 }
 
-pub(crate) async fn configure_resource(
-    nodes: &Nodes,
+pub(crate) fn config_change(
     kind: i8,
     name: &str,
     configs: &[(&'static str, &'static str)],
-) {
+) -> IncrementalAlterConfigsRequest {
     let config = |&(name, value): &(&'static str, &'static str)| {
         AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()))
     };
@@ -233,7 +232,16 @@ pub(crate) async fn configure_resource(
         .with_resource_type(kind)
         .with_resource_name(name.to_owned().into())
         .with_configs(configs.iter().map(config).collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+}
+
+pub(crate) async fn configure_resource(
+    nodes: &Nodes,
+    kind: i8,
+    name: &str,
+    configs: &[(&'static str, &'static str)],
+) {
+    let request = config_change(kind, name, configs);
     loop {
         if let Some(node) = nodes.connect_to_any()
             && let Some(response) = node

@@ -2,7 +2,9 @@
 //!
 //! Sleeps pass in simulated time, which advances only while all tasks wait.
 
-use kafka_protocol::messages::{ApiKey, FetchResponse};
+use helix_server::levels::Level;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{ApiKey, FetchResponse, IncrementalAlterConfigsResponse};
 use object_store::ObjectStoreExt;
 use rand::RngExt;
 use tokio::time::{Instant, sleep};
@@ -345,6 +347,68 @@ fn disabling_with_deletion_removes_the_history_and_keeps_the_records_on_the_disk
         admin::configure(&nodes, Some(TOPIC), &DISABLE_AND_DELETE[1..]).await;
         assert_eq!(reader::list_offset(&node, &partition(), -2).await, Some(local_start));
         assert_eq!(read(&world, place, local_start).await, Ok(Some(local_start)));
+        sleep(300 * SETTLED).await;
+        assert_eq!(world.store.segments().await.len(), 0);
+    });
+}
+
+#[test]
+fn disabling_with_deletion_keeps_uploaded_records_that_the_disks_have_until_they_are_deleted() {
+    block_on(async {
+        let world = cluster().await;
+        let nodes = world.nodes.reliable();
+        let (place, node) = leader(&world).await;
+        sleep(5 * SETTLED).await;
+        let local = [("local.retention.ms", "-2"), ("local.retention.bytes", "-2")];
+        admin::configure(&nodes, Some(TOPIC), &local).await;
+        sleep(SETTLED).await;
+        let local_start =
+            reader::list_offset(&nodes.connect(place).unwrap(), &partition(), -1).await.unwrap();
+        assert!(takes_records(&node).await);
+        sleep(5 * SETTLED).await;
+
+        admin::configure(&nodes, Some(TOPIC), &DISABLE_AND_DELETE).await;
+        sleep(300 * SETTLED).await;
+        assert_eq!(read(&world, place, local_start).await, Ok(Some(local_start)));
+        assert!(!world.store.segments().await.is_empty());
+        while !admin::delete_below(&nodes, &partition(), -1).await {}
+        sleep(300 * SETTLED).await;
+        assert_eq!(world.store.segments().await.len(), 0);
+    });
+}
+
+async fn assert_deletion_needs_level(world: &World) {
+    assert_eq!(world.level(), Level::SHARED_OBJECTS);
+    let request = admin::config_change(admin::TOPIC_RESOURCE, TOPIC, &DISABLE_AND_DELETE);
+    for place in 0..3 {
+        let node = world.nodes.reliable().connect(place).expect("it runs");
+        let asking =
+            node.ask::<IncrementalAlterConfigsResponse>(ApiKey::IncrementalAlterConfigs, 1, &request);
+        let response = asking.await.expect("it responds").responses.remove(0);
+        assert_eq!(response.error_code, ResponseError::InvalidConfig.code());
+        assert!(response.error_message.is_some_and(|it| it.contains("feature level 25")));
+    }
+}
+
+#[test]
+fn disabling_with_deletion_is_refused_in_a_mixed_cluster_and_until_the_level_is_raised() {
+    block_on(async {
+        let releases = Some((100_000, vec![Level::NEWEST, Level::NEWEST, Level::SHARED_OBJECTS]));
+        let extras = Extras { store: Some(0), ..Extras::default() };
+        let mut world = start(Plan { releases, extras, ..calm_plan(3, 0) }).await;
+        leader(&world).await;
+        sleep(120 * SETTLED).await;
+        assert_deletion_needs_level(&world).await;
+
+        world.machines[2].kill_process();
+        world.machines[2].install(Level::NEWEST);
+        world.machines[2].start();
+        sleep(10 * SETTLED).await;
+        assert_deletion_needs_level(&world).await;
+
+        sleep(120 * SETTLED).await;
+        assert_only_in_store(&world, 0).await;
+        admin::configure(&world.nodes, Some(TOPIC), &DISABLE_AND_DELETE).await;
         sleep(300 * SETTLED).await;
         assert_eq!(world.store.segments().await.len(), 0);
     });
