@@ -159,7 +159,7 @@ async fn append(
     session: Arc<Session>,
     request: ProduceRequest,
     version: i16,
-    admission: Admission,
+    mut admission: Admission,
     mut backlog: Option<Permit>,
     steered: Option<Steering>,
 ) -> impl Future<Output = Answer> + Send + 'static {
@@ -176,7 +176,7 @@ async fn append(
         request.transactional_id.clone().filter(|_| transactional_producer(&request).is_some());
     let request_error =
         request_error(&broker, &session, &acks, transactional_id.as_ref().map(|id| id.as_str()));
-    let (mut admission, source) = (admission, Source::of(&broker, &session));
+    let source = Source::of(&broker, &session).steered_by(steered.as_ref(), request.acks != 0);
     let (mut shape, ready) =
         validate(&services, &session, request, version, source, request_error.as_ref(), &mut admission).await;
     grow(&mut backlog, ITEM_BYTES * shape.invalid_records);

@@ -24,6 +24,8 @@ pub(super) struct Source<'a> {
     pub(super) arrival: Arrival,
     /// The client id, if it names a rack.
     steered_id: Option<&'a str>,
+    /// The `client` of its route, if it is steered and repeats a refused batch.
+    retrying_client: Option<u64>,
 }
 
 /// The replica that takes a batch.
@@ -57,7 +59,7 @@ pub(super) fn steered(
         client.write(session.host.as_bytes());
         let route = Route { client: client.finish(), node: broker.node(), connection: session.connection };
         let now = Instant::now();
-        let transit = Transit { route, since: now.checked_sub(UNREAD_TIME).unwrap_or(now), expires: None };
+        let transit = Transit { route, since: now.checked_sub(UNREAD_TIME).unwrap_or(now), call: None };
         let request = Steered { transit, client: Some(WaitingClient { timeout, reading }) };
         Steering { request, line: Arc::clone(line) }
     })
@@ -69,7 +71,14 @@ impl<'a> Source<'a> {
         Self {
             arrival: Arrival { connection: session.connection, request: broker.next_connection() },
             steered_id: Some(session.client_id.as_str()).filter(|it| steering::names_rack(it)),
+            retrying_client: None,
         }
+    }
+
+    /// With `acks=0`, a refusal would lose the batch.
+    pub(super) fn steered_by(self, steering: Option<&Steering>, awaits_response: bool) -> Self {
+        let client = steering.map(|it| it.request.transit.route.client);
+        Self { retrying_client: client.filter(|_| awaits_response), ..self }
     }
 
     /// Every batch of a connection must pass here in order, whatever becomes of it.
@@ -78,15 +87,18 @@ impl<'a> Source<'a> {
         broker: &Broker,
         topic: &TopicImage,
         partition: i32,
-        batch: impl FnOnce() -> Option<SentBatch>,
+        batch: impl Fn() -> Option<SentBatch>,
     ) -> Result<Taker, AppendError> {
         let view = broker.view_of(topic, partition, -1).map_err(|error| match error {
             ResponseError::UnknownTopicOrPartition => AppendError::UnknownPartition,
             _ => AppendError::NotLeader,
         })?;
         let leadership = view.leadership();
-        let is_forwarded =
-            !leadership.serving && self.steered_id.is_some_and(|id| broker.stands_in(topic, &view, id));
+        // Sequences keep the order of other batches under any leader.
+        let is_redirected = |client| batch().is_none() && broker.redirects(view.group, client);
+        let is_forwarded = !leadership.serving
+            && self.steered_id.is_some_and(|id| broker.stands_in(topic, &view, id))
+            && !self.retrying_client.is_some_and(is_redirected);
         let is_taken = leadership.serving || is_forwarded;
         let origin = match self.steered_id {
             None => Origin::Direct,

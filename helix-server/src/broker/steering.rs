@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use helix_raft::{GroupId, ReplicaId};
+use tokio::time::Instant;
 
 use super::Broker;
 use crate::cluster::leaders::CurrentLeader;
@@ -14,6 +15,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
 use crate::partition::view::PartitionView;
+use crate::peers::hello::Protocol;
 
 const RACK_KEY: &str = "helix_rack=";
 
@@ -70,7 +72,8 @@ impl Broker {
         listener: &str,
     ) -> Option<NodeId> {
         let (image, is_stopping) = (self.parts.image.load(), self.dirs().is_stopping.load(Ordering::Relaxed));
-        self.follower_in_rack(group, self.live_leader(group)?, rack, |follower| {
+        let leader = self.live_leader(group).filter(|it| !self.takes_calls_at_any_age(*it))?;
+        self.follower_in_rack(group, leader, rack, |follower| {
             !(is_stopping && follower.node == self.node())
                 && self.endpoint(&image, follower.node, listener).is_some()
                 && self.is_fit_to_stand_in(topic, group, follower.replica)
@@ -102,6 +105,18 @@ impl Broker {
             && self.live_leader(view.group).is_some_and(|leader| leader != self.node())
             && is_in_sync()
             && self.is_fit_to_stand_in(topic, view.group, me)
+    }
+
+    /// Whether this follower sends a producer without idempotence to the leader, although it stands in for
+    /// that. Counts as a visit of the producer.
+    pub(crate) fn redirects(&self, group: GroupId, client: u64) -> bool {
+        self.leader_node(group).is_some_and(|it| self.takes_calls_at_any_age(it))
+            && self.tier().shared.redirects.lock().refuses(client, Instant::now())
+    }
+
+    /// A leader of 0.4.0 may append a forwarded batch after its retry.
+    pub(super) fn takes_calls_at_any_age(&self, leader: NodeId) -> bool {
+        self.parts.cluster.is_older(leader, Protocol::SAFE_DEFAULTS)
     }
 
     /// A replica that should lead nothing stands in for nobody, because its clients would know no other node.

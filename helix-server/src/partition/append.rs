@@ -143,7 +143,7 @@ impl Partition {
         let Some(transit) = transit else { return false };
         // Sequences keep the order of other batches. With `acks=0`, a refusal would lose the batch.
         let may_overtake = !request.batch.header().has_producer_id() && request.acks != Acks::None;
-        transit.expires.is_some_and(|it| it <= now)
+        transit.call.is_some_and(|it| it.expires <= now)
             || request.reply.link().is_some_and(|link| self.producers.routes.has_gap(transit.route, link))
             || (may_overtake && self.producers.routes.is_overtaken(transit, now))
     }

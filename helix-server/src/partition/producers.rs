@@ -22,7 +22,7 @@ pub(crate) use self::line::{Fate, Line, Link, Turn};
 pub(crate) use self::refusals::Arrival;
 pub use self::refusals::{Refusals, SentBatch};
 pub(crate) use self::repeats::{Origin, Repeats};
-pub(crate) use self::routes::{Route, Routes, Transit};
+pub(crate) use self::routes::{CallTimes, Route, Routes, Transit};
 pub use self::table::{KEPT_BATCHES, ProducerState, ProducerTable};
 use crate::partition::batch::{BatchHeader, add_sequence};
 

@@ -14,7 +14,7 @@ use crate::broker::user_calls::Caller;
 use crate::ids::NodeId;
 use crate::partition::append_request::{AppendError, AppendRequest, Order, Role, Steered, append_replies_to};
 use crate::partition::batch::ValidBatch;
-use crate::partition::producers::{Arrival, Origin, Route, Transit};
+use crate::partition::producers::{Arrival, CallTimes, Origin, Route, Transit};
 use crate::partition::reference::Downloaded;
 use crate::partition::view::PartitionView;
 
@@ -77,11 +77,15 @@ impl Broker {
 
     /// `None` if the call was meant for an earlier process of this node.
     fn transit(&self, node: NodeId, validity: &Validity) -> Option<Transit> {
-        let (Validity { client, connection, since, expires, .. }, cluster) = (validity, &self.parts.cluster);
+        let (Validity { client, connection, since, sent, expires, .. }, cluster) =
+            (validity, &self.parts.cluster);
         Some(Transit {
             route: Route { client: *client, node, connection: *connection },
             since: cluster.instant_of(*since)?,
-            expires: Some(cluster.instant_of(*expires)?),
+            call: Some(CallTimes {
+                sent: cluster.instant_of(*sent)?,
+                expires: cluster.instant_of(*expires)?,
+            }),
         })
     }
 

@@ -26,6 +26,8 @@ pub(super) struct Validity {
     pub(super) connection: u64,
     /// The follower had not read the request yet.
     pub(super) since: Moment,
+    /// The follower had not sent the call yet, and the producer was still connected.
+    pub(super) sent: Moment,
     pub(super) expires: Moment,
     /// For each batch, the only term in which it may be appended, and its place if it has no sequence.
     pub(super) batches: Vec<(Term, Option<Link>)>,
@@ -193,9 +195,10 @@ mod tests {
     }
 
     fn validity(batches: usize) -> Validity {
-        let [since, expires] = [10, 20].map(|ms| Moment { process: helix_raft::Incarnation(6), ms });
+        let [since, sent, expires] =
+            [10, 15, 20].map(|ms| Moment { process: helix_raft::Incarnation(6), ms });
         let batches = vec![(Term(8), Some(Link { number: 12, after: Some(11) })); batches];
-        Validity { client: 4, connection: 5, since, expires, batches }
+        Validity { client: 4, connection: 5, since, sent, expires, batches }
     }
 
     #[test]
@@ -204,7 +207,7 @@ mod tests {
         let call = encode(None, &batches, &["ab".into()]);
         assert_eq!(call[..], [2, 0, 1, 7, 2, 0, 1, 1, 9, 2, 0, 1, b'a', b'b']);
         let expiring = encode(Some(&validity(1)), &batches, &["ab".into()]);
-        assert_eq!(expiring[..], [&[3, 4, 5, 6, 10, 6, 20, 1, 8, 1, 12, 1, 11], &call[1..]].concat());
+        assert_eq!(expiring[..], [&[3, 4, 5, 6, 10, 6, 15, 6, 20, 1, 8, 1, 12, 1, 11], &call[1..]].concat());
         let appended = Appended { base_offset: 3, log_append_time_ms: -1, log_start_offset: 0 };
         let results =
             vec![Ok(appended), Err(SequenceError::AfterRejection.into()), Err(AppendError::Timeout)];

@@ -23,7 +23,6 @@ use crate::partition::append_request::{Acks, AppendError, AppendRequest, AppendR
 use crate::partition::producers::Origin;
 use crate::peers::NotSent;
 use crate::peers::codec::user_call::UserCallPart;
-use crate::peers::hello::Protocol;
 use crate::tier::shared::transfer::DEADLINE;
 
 /// The batches of one request for one leader.
@@ -112,16 +111,18 @@ impl Broker {
         }
         // The leader's clock may run a little slower.
         let expired = heard.at + lifetime + lifetime / 16;
-        if cluster.protocol_with(leader) < Protocol::SAFE_DEFAULTS {
-            // A leader of 0.4.0 takes a call at any age, so no wait would be long enough. This node can't
-            // decline to stand in, because nodes of 0.4.0 would send the producer back to it.
-            return Some((None, expired));
+        if self.takes_calls_at_any_age(leader) {
+            // The leader may have changed while the batches waited.
+            let may_go = call.batches.iter().all(|it| it.reply.turn().is_none())
+                || self.tier().shared.redirects.lock().insists(transit.route.client);
+            return may_go.then_some((None, expired));
         }
         let places = call.terms.iter().zip(&call.batches);
         let validity = Validity {
             client: transit.route.client,
             connection: transit.route.connection,
             since: heard.moment,
+            sent: cluster.heard_by(leader, now)?.moment,
             expires: heard.moment.after(lifetime),
             batches: places.map(|((_, term), batch)| (*term, batch.reply.link())).collect(),
         };

@@ -2,8 +2,8 @@
 //! their connection. Pure.
 //!
 //! A producer may give a batch up at any time, and go on through another node. Without idempotence it has no
-//! id, so its client id and address stand in for one. Several producers may share those. So once a node's
-//! batch was refused, only the *beginning* of a route elsewhere outdates its next ones.
+//! id, so its client id and address stand in for one. Several producers may share those. So for a while after a
+//! node's batch was refused, only the *beginning* of a route elsewhere outdates its next ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::Link;
 use crate::ids::NodeId;
 
-/// A route starts again after this time without a batch, because its producer may have been elsewhere.
+/// A route starts again after this time without a batch, because its producer may have been elsewhere. A
+/// refusal counts for as long, which is enough for a retry.
 const IDLE_TIME: Duration = Duration::from_secs(3);
 /// A request was read within this time after [`Transit::since`], unless its follower missed heartbeats.
 const READ_TIME: Duration = Duration::from_millis(400);
@@ -37,8 +38,17 @@ pub(crate) struct Transit {
     pub(crate) route: Route,
     /// The producer was still waiting for the request, or had yet to send it.
     pub(crate) since: Instant,
-    /// From then on, the follower that has forwarded the request may report an error.
-    pub(crate) expires: Option<Instant>,
+    /// `None` unless a follower has forwarded the request.
+    pub(crate) call: Option<CallTimes>,
+}
+
+/// The times of the call in which a follower has forwarded a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CallTimes {
+    /// The producer was still connected to the follower, which had yet to send the call.
+    pub(crate) sent: Instant,
+    /// From then on, the follower may report an error.
+    pub(crate) expires: Instant,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +56,8 @@ struct Usage {
     /// When the route last began, and when its last batch passed.
     passed: Option<(Instant, Instant)>,
     refused: Option<Instant>,
+    /// When a batch was refused whose producer may just as well have come from the other node.
+    doubted: Option<Instant>,
     /// The number of the last batch that was appended.
     appended: Option<u64>,
     seen: Instant,
@@ -58,27 +70,31 @@ pub(crate) struct Routes(BTreeMap<Route, Usage>);
 impl Routes {
     /// Notes a batch, and returns whether its producer may have written through another node since it sent
     /// it.
-    pub(crate) fn is_overtaken(&mut self, Transit { route, since, .. }: Transit, now: Instant) -> bool {
-        let (mut has_begun, mut last_elsewhere, mut has_gone_on) = (false, None, false);
+    pub(crate) fn is_overtaken(&mut self, Transit { route, since, call }: Transit, now: Instant) -> bool {
+        let (mut has_begun, mut last_elsewhere) = (false, None);
+        let (mut has_gone_on, mut was_doubted) = (false, false);
         for (other, usage) in self.of_client(route.client) {
             // One node keeps the order of all its connections.
             if other.node == route.node {
                 // Who goes on after a refusal may be another producer than the one that has moved.
-                has_gone_on |= usage.refused.is_some_and(|it| it < since && now - it < KEPT_TIME);
+                has_gone_on |= usage.refused.is_some_and(|it| it < since && now - it < IDLE_TIME);
+                was_doubted |= usage.doubted.is_some_and(|it| now - it < IDLE_TIME);
             } else if let Some((began, last)) = usage.passed {
                 has_begun |= began >= since;
                 last_elsewhere = last_elsewhere.max(Some(last));
             }
         }
         let has_moved = has_begun || (last_elsewhere >= Some(since + READ_TIME) && !has_gone_on);
+        let is_in_doubt = call.is_some_and(|it| last_elsewhere >= Some(it.sent)) && !has_gone_on;
         if !self.0.contains_key(&route) {
             self.make_room(now);
         }
-        let unused = Usage { passed: None, refused: None, appended: None, seen: now };
+        let unused = Usage { passed: None, refused: None, doubted: None, appended: None, seen: now };
         let usage = self.0.entry(route).or_insert(unused);
         usage.seen = now;
-        if has_moved && !planted("moved-producer-is-unnoticed") {
-            usage.refused = Some(now);
+        if (has_moved || is_in_doubt) && !planted("moved-producer-is-unnoticed") {
+            // One doubt shows no second producer, so the retry is judged as strictly.
+            *(if has_moved || was_doubted { &mut usage.refused } else { &mut usage.doubted }) = Some(now);
             return true;
         }
         let goes_on =
@@ -127,7 +143,7 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         let note = |&(client, node, connection, sent_ms, now_ms): &(u64, i32, u64, u64, u64)| {
             let route = Route { client, node: NodeId(node), connection };
-            routes.is_overtaken(Transit { route, since: at(sent_ms), expires: None }, at(now_ms))
+            routes.is_overtaken(Transit { route, since: at(sent_ms), call: None }, at(now_ms))
         };
         steps.iter().map(note).collect()
     }
@@ -170,11 +186,26 @@ mod tests {
     }
 
     #[test]
+    fn a_write_elsewhere_after_a_call_was_sent_outdates_it_until_a_second_producer_shows() {
+        let (mut routes, start) = (Routes::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        let own = Route { client: 1, node: NodeId(2), connection: 9 };
+        routes.is_overtaken(Transit { route: own, since: start, call: None }, start);
+        let overtaken = [1000, 2000, 3000].map(|ms| {
+            assert!(!routes.is_overtaken(Transit { route: own, since: at(ms - 200), call: None }, at(ms)));
+            let route = Route { node: NodeId(1), connection: ms, ..own };
+            let call = Some(CallTimes { sent: at(ms - 50), expires: at(ms + 3000) });
+            routes.is_overtaken(Transit { route, since: at(ms - 300), call }, at(ms + 100))
+        });
+        assert_eq!(overtaken, [true, true, false]);
+    }
+
+    #[test]
     fn memory_is_bounded() {
         let (mut routes, now) = (Routes::default(), Instant::now());
         let mut note = |client, now| {
             let route = Route { client, node: NodeId(1), connection: 0 };
-            routes.is_overtaken(Transit { route, since: now, expires: None }, now);
+            routes.is_overtaken(Transit { route, since: now, call: None }, now);
             routes.0.len()
         };
         assert_eq!((0..3000).map(|client| note(client, now)).max(), Some(KEPT_ROUTES));

@@ -5,6 +5,7 @@
 
 pub(crate) mod layout;
 pub(crate) mod queue;
+mod redirects;
 pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::queue::Queue;
+use self::redirects::Redirects;
 use super::Tier;
 use crate::budget::Budget;
 use crate::ids::NodeId;
@@ -53,6 +55,7 @@ pub(crate) struct Sharing {
     pub(crate) memory: Budget,
     /// How long each leader took to respond to the last forwarded call.
     pub(crate) call_times: Mutex<BTreeMap<NodeId, Duration>>,
+    pub(crate) redirects: Mutex<Redirects>,
 }
 
 impl Sharing {
@@ -64,6 +67,7 @@ impl Sharing {
             probe_wanted: Notify::new(),
             memory: Budget::new(memory_bytes),
             call_times: Mutex::default(),
+            redirects: Mutex::default(),
         }
     }
 

@@ -410,18 +410,82 @@ fn a_late_call_is_not_appended_after_its_producer_has_returned_to_a_recent_conne
     }
 }
 
-/// The error comes before the producer would give up, and a short cut still fails nothing.
+/// The held call has the first batch of its connection, and the producer is back at the leader at once.
 #[test]
-fn a_follower_reports_the_loss_of_a_leader_that_knows_no_expiry() {
+fn a_late_call_is_not_appended_after_its_producer_has_returned_at_once() {
+    for (linger_ms, away_ms) in [(1, 20), (1, 80), (1, 150), (200, 220)] {
+        block_on(async {
+            let (mut world, place) =
+                cluster(ViaStore { linger_ms: Some(linger_ms), ..ViaStore::DEFAULTS }).await;
+            let [follower, _] = followers(place);
+            let node = connect_in_rack(&world, follower);
+            let leader = world.nodes.in_rack(RACKS.as_bytes()[follower].into()).connect(place).unwrap();
+            ask(&leader, &plain(20)).await.expect("it is appended");
+            sleep(6 * MOMENT).await;
+            world.network.delay_calls(SETTLED);
+            send(&node, &plain(20)).await.abort();
+            sleep(Duration::from_millis(away_ms)).await;
+            world.machines[follower].kill_process();
+            let newest = ask(&leader, &plain(20)).await.expect("the leader takes it");
+            sleep(5 * SETTLED).await;
+            let end = reader::list_offset(&leader, &partition(), -1).await;
+            assert_eq!(end, Some(newest + 1), "after {away_ms} ms");
+        });
+    }
+}
+
+#[test]
+fn a_producer_moves_from_the_leader_to_a_follower_without_an_error() {
     block_on(async {
-        let (mut world, _) = cluster(ViaStore::DEFAULTS).await;
-        for machine in &mut world.machines {
-            machine.kill_process();
-            machine.limit_protocol(Protocol::RECOVERY);
-            machine.start();
+        let (world, place) = cluster(ViaStore::DEFAULTS).await;
+        let [follower, _] = followers(place);
+        let leader = world.nodes.in_rack(RACKS.as_bytes()[follower].into()).connect(place).unwrap();
+        ask(&leader, &plain(20)).await.expect("it is appended");
+        sleep(6 * MOMENT).await;
+        let last = ask(&leader, &plain(20)).await.expect("it is appended");
+        assert_eq!(ask(&connect_in_rack(&world, follower), &plain(20)).await, Ok(last + 1));
+    });
+}
+
+/// A cluster whose nodes talk as 0.4.0 does, and the leader of the topic.
+async fn cluster_without_expiry() -> (World, Place) {
+    let (mut world, _) = cluster(ViaStore::DEFAULTS).await;
+    for machine in &mut world.machines {
+        machine.kill_process();
+        machine.limit_protocol(Protocol::RECOVERY);
+        machine.start();
+    }
+    sleep(10 * SETTLED).await;
+    let (place, _) = leader(&world).await;
+    (world, place)
+}
+
+#[test]
+fn a_leader_that_knows_no_expiry_gets_only_batches_with_a_sequence_forwarded() {
+    block_on(async {
+        let (world, place) = cluster_without_expiry().await;
+        let [follower, _] = followers(place);
+        let node = connect_in_rack(&world, follower);
+        assert!(ask(&node, &numbered(0)).await.is_ok());
+        world.network.delay_calls(SETTLED);
+        let refused = ask(&node, &plain(20).with_timeout_ms(500)).await;
+        assert_eq!(refused, Err(ResponseError::NotLeaderOrFollower));
+        assert_nothing_follows(&world, &connect(&world, place), || {}).await;
+    });
+}
+
+/// Nodes of 0.4.0 send it back. The error comes before it would give up, and a short cut still fails nothing.
+#[test]
+fn a_follower_stands_in_for_a_leader_that_knows_no_expiry_if_the_producer_insists() {
+    block_on(async {
+        let (world, place) = cluster_without_expiry().await;
+        let [follower, _] = followers(place);
+        let mut are_taken = Vec::new();
+        for _ in 0..5 {
+            are_taken.push(ask(&connect_in_rack(&world, follower), &plain(20)).await.is_ok());
+            sleep(9 * MOMENT).await;
         }
-        sleep(10 * SETTLED).await;
-        let [follower, _] = followers(leader(&world).await.0);
+        assert_eq!(are_taken, [false, false, false, false, true]);
         let node = connect_in_rack(&world, follower);
         assert!(stream_through_cut(&world, follower, 300).await.iter().all(Result::is_ok));
         cut_off(&world, follower);
