@@ -18,7 +18,7 @@ use crate::machine::Ended;
 use crate::network::Place;
 use crate::operator::Operator;
 use crate::plan::{self, Plan, Shrinking};
-use crate::witness::{Path, is_upgrade_needed};
+use crate::witness::is_upgrade_needed;
 use crate::world::World;
 
 /// An action that ends a fault or a part of it.
@@ -472,30 +472,36 @@ impl Faults {
         self.in_ms(4000, Later::PowerUp(place));
     }
 
-    /// In a large cluster without syncs, the power fails during a transaction, and one machine keeps its page
-    /// cache. So some partitions lose their part of the transaction, and others don't.
+    /// In a large cluster without syncs, the power fails during a transaction. The machines with its
+    /// coordinator lose their whole page cache, and the others keep theirs. If all lost a random part, some
+    /// replica would nearly always keep the coordinator's few bytes.
     async fn lose_power_everywhere(&mut self, world: &mut World) {
-        let mut spared = None;
+        let mut coordinators = Vec::new();
         if !self.synced && world.plan.nodes > 3 && !world.plan.transactors.is_empty() {
-            self.await_transactional_write(world).await;
-            spared = farthest_from_coordinators(world);
+            let writer = self.await_transactional_write(world).await;
+            coordinators = writer.and_then(|id| coordinator_replicas(world, &id)).unwrap_or_default();
         }
         for place in 0..world.machines.len() {
-            if Some(place) == spared {
-                self.kill(world, &[place]);
-            } else {
+            if coordinators.is_empty() {
                 self.lose_power(world, place);
+            } else if coordinators.contains(&place) {
+                world.machines[place].lose_power_and_cache();
+                self.in_ms(4000, Later::PowerUp(place));
+            } else {
+                self.kill(world, &[place]);
             }
         }
     }
 
-    /// Other faults may stop the transactors, so this gives up after some seconds.
-    async fn await_transactional_write(&mut self, world: &mut World) {
-        let writes = |world: &World| world.witness.seen().count(Path::TransactionalWrite);
-        let (before, until) = (writes(world), Instant::now() + Duration::from_secs(8));
-        while writes(world) == before && Instant::now() < until {
+    /// Returns the transactional id. Other faults may stop the transactors, so this gives up after some
+    /// seconds.
+    async fn await_transactional_write(&mut self, world: &mut World) -> Option<String> {
+        let until = Instant::now() + Duration::from_secs(8);
+        world.witness.last_writer.lock().take();
+        while world.witness.last_writer.lock().is_none() && Instant::now() < until {
             self.pass_ms(world, 10).await;
         }
+        world.witness.last_writer.lock().take()
     }
 
     /// Without syncs, only a minority of machines may lose unsynced data at any one time. With syncs, all
@@ -634,13 +640,14 @@ impl Faults {
     }
 }
 
-/// Of the machines with the transactors' first topic, the one with the fewest replicas of their coordinators.
-fn farthest_from_coordinators(world: &World) -> Option<Place> {
+/// The machines with the partition that coordinates a transactional id.
+fn coordinator_replicas(world: &World, id: &str) -> Option<Vec<Place>> {
     let image = world.image().ok()?;
-    let replicas = |topic: &str, place: Place| {
-        let partitions = image.topic_named(topic).into_iter().flat_map(|it| &it.partitions);
-        partitions.filter(|it| world.machines[place].disk().is_some_and(|disk| it.has_replica(disk))).count()
-    };
-    let holders = world.members().filter(|place| replicas(outputs::TOPICS[0], *place) > 0);
-    holders.min_by_key(|place| replicas(outputs::TRANSACTIONS_TOPIC, *place))
+    let partitions = &image.topic_named(outputs::TRANSACTIONS_TOPIC)?.partitions;
+    // Java's `String.hashCode`.
+    let hash = id.bytes().fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+    let partition = &partitions[(hash & i32::MAX) as usize % partitions.len()];
+    let has_replica =
+        |place: &Place| world.machines[*place].disk().is_some_and(|disk| partition.has_replica(disk));
+    Some(world.members().filter(has_replica).collect())
 }

@@ -747,6 +747,19 @@ impl Machine {
         }
     }
 
+    /// The same before the kernel has written back any unsynced page of the logs.
+    pub(crate) fn lose_power_and_cache(&mut self) {
+        let volume = self.hardware.volume.lock().clone();
+        for wal in volume.dirs.iter().map(|dir| &dir.mounted.wal).chain([&volume.wal]) {
+            // A failed sync drops the dirty pages, and the crash ends that fault.
+            wal.fail_syncs(true);
+            for name in wal.list().unwrap_or_default() {
+                let _failed = wal.open(&name).and_then(|file| file.sync_data());
+            }
+        }
+        self.lose_power();
+    }
+
     /// Switches the machine on. The process can then be started.
     pub(crate) fn power_up(&self) {
         self.hardware.network.machine_back(self.place());

@@ -269,9 +269,13 @@ impl Plan {
             },
             releases,
             compaction: Compaction::new(random),
-            // More partitions use up more steps, and healing takes seconds.
+            // More partitions and nodes use up more steps, and healing takes seconds.
             steps: steps
-                * if focus == Fault::Death { 4 } else { 1 + u64::from(is_long || DIR_SEEDS.contains(&seed)) },
+                * if focus == Fault::Death {
+                    4
+                } else {
+                    1 + u64::from(is_long || tears_transactions || DIR_SEEDS.contains(&seed))
+                },
             random: random.clone(),
         }
         .with_via_store()

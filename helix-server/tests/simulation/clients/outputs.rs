@@ -183,7 +183,7 @@ impl Outputs {
     }
 
     /// Whether an unclean recovery has taken anything that transactions depend on. Nothing is promised then.
-    fn has_lost(&self) -> bool {
+    pub(crate) fn has_lost(&self) -> bool {
         let topics = [LOG, TABLE, GROUPS_TOPIC, TRANSACTIONS_TOPIC].into_iter();
         topics
             .flat_map(|topic| (0..GROUPS_PARTITIONS).map(move |number| partition(topic, number)))
@@ -232,6 +232,11 @@ impl Outputs {
 
     pub(crate) fn reach(&self, path: Path) {
         self.ledger.witness().reach(path);
+    }
+
+    pub(crate) fn note_write(&self, transactional_id: &str) {
+        self.reach(Path::TransactionalWrite);
+        *self.ledger.witness().last_writer.lock() = Some(transactional_id.to_owned());
     }
 
     pub(crate) fn next_attempt(&self) -> u32 {

@@ -92,7 +92,10 @@ pub(crate) async fn run(
     tokio::select! {
         biased;
         () = outputs.lost() => {}
-        () = work => return,
+        () = work => {}
+    }
+    if !outputs.has_lost() {
+        return;
     }
     // After a loss the application gives up. Its transaction must still end, wherever it is open.
     while !stop.get() {
@@ -186,7 +189,7 @@ impl Transactor {
             for part in [inputs.start..middle, middle..inputs.end].into_iter().filter(|part| !part.is_empty())
             {
                 self.produce(topic, attempt, part).await?;
-                self.outputs.reach(Path::TransactionalWrite);
+                self.outputs.note_write(&self.sender.id);
             }
             if may_fail && self.one_in(30) {
                 self.pause(2 * TIMEOUT_MS).await;

@@ -115,6 +115,8 @@ pub(crate) struct Promises {
 /// Observes all nodes of a simulation.
 pub(crate) struct Witness {
     pub(crate) asked: asked::Asked,
+    /// The transactional id with the newest acknowledged record.
+    pub(crate) last_writer: Mutex<Option<String>>,
     inner: Mutex<Inner>,
 }
 
@@ -227,7 +229,11 @@ impl Witness {
             announced: Default::default(),
             seen: Seen::default(),
         };
-        Arc::new(Self { asked: asked::Asked::default(), inner: Mutex::new(inner) })
+        Arc::new(Self {
+            last_writer: Mutex::default(),
+            asked: asked::Asked::default(),
+            inner: Mutex::new(inner),
+        })
     }
 
     /// Records a violation that was found elsewhere.
