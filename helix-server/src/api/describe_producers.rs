@@ -16,9 +16,12 @@ use super::forwarding::Forwarded;
 use super::names;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
 use crate::broker::Broker;
+use crate::coordinator::{TransactionCoordinators, hanging};
+use crate::ops::transaction_report::FATE_TAG;
 use crate::ordered::CollectOrdered;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::transactions::ProducerTransactions;
+use crate::versioned;
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -30,6 +33,7 @@ pub(super) async fn handle(
 async fn handle_here(context: &mut Context, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let Context { services, version, response_budget, .. } = context;
     let (broker, version) = (&*services.broker, *version);
+    let asked = request.unknown_tagged_fields.contains_key(&FATE_TAG).then_some(&*services.transactions);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
@@ -37,7 +41,7 @@ async fn handle_here(context: &mut Context, request: DescribeProducersRequest) -
             let bytes = |response: &PartitionResponse| {
                 part_bytes::<_, ProducerState>(response, response.active_producers.len(), version)
             };
-            let response = response_budget.hold(answer(broker, &topic, *number), bytes).await;
+            let response = response_budget.hold(answer(broker, asked, &topic, *number), bytes).await;
             partitions.push(response.unwrap_or_else(|| {
                 PartitionResponse::default()
                     .with_partition_index(*number)
@@ -51,9 +55,15 @@ async fn handle_here(context: &mut Context, request: DescribeProducersRequest) -
     DescribeProducersResponse::default().with_topics(topics)
 }
 
-async fn answer(broker: &Broker, topic: &TopicRequest, number: i32) -> PartitionResponse {
+/// With `asked`, those coordinators add the fates of open transactions.
+async fn answer(
+    broker: &Broker,
+    asked: Option<&TransactionCoordinators>,
+    topic: &TopicRequest,
+    number: i32,
+) -> PartitionResponse {
     let response = PartitionResponse::default().with_partition_index(number);
-    match describe(broker, topic, number).await {
+    match describe(broker, asked, topic, number).await {
         Ok(producers) => response.with_active_producers(producers),
         Err(error) => response.with_error_code(error.code).with_error_message(error.text()),
     }
@@ -61,6 +71,7 @@ async fn answer(broker: &Broker, topic: &TopicRequest, number: i32) -> Partition
 
 async fn describe(
     broker: &Broker,
+    asked: Option<&TransactionCoordinators>,
     topic: &TopicRequest,
     number: i32,
 ) -> Result<Vec<ProducerState>, ApiError> {
@@ -84,6 +95,13 @@ async fn describe(
         producers.iter().map(|last| (last.producer_id, shape(last))).collect_map();
     for (id, standing) in view.transactions().producers() {
         add_transactions(states.entry(*id).or_insert_with(|| unknown(*id)), standing);
+    }
+    if let Some(coordinators) = asked {
+        let fates = hanging::fates_in(coordinators, &view).await;
+        for state in states.values_mut() {
+            let fate = fates.get(&state.current_txn_start_offset);
+            state.unknown_tagged_fields.extend(fate.map(|it| (FATE_TAG, versioned::encode(it).into())));
+        }
     }
     Ok(states.into_values().collect())
 }

@@ -1,9 +1,8 @@
 //! WriteTxnMarkers (key 27): lets an operator end a hanging transaction in one partition (KIP-664).
 //!
 //! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one
-//! has a coordinator that may still commit it elsewhere, so it is refused. So is a commit that no coordinator
-//! has
-//! decided.
+//! has a coordinator that may still commit it elsewhere, so it is refused. So is an outcome that the
+//! coordinators contradict.
 
 use std::time::Duration;
 
@@ -15,8 +14,9 @@ use super::context::Context;
 use super::divisible::markers_response;
 use super::forwarding::Forwarded;
 use super::{audit, errors};
-use crate::coordinator::markers;
+use crate::coordinator::transactions::fate::Fate;
 use crate::coordinator::transactions::state::Member;
+use crate::coordinator::{hanging, markers};
 use crate::partition::batch::{Marker, Producer};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,14 +57,22 @@ async fn end(
         (context.broker(), Producer { id: wanted.producer_id.0, epoch: wanted.producer_epoch });
     let view = broker.leading_view(topic, number, -1)?;
     let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
-    let hanging = standing.open.ok_or(ResponseError::InvalidTxnState)?;
+    let open = standing.open.ok_or(ResponseError::InvalidTxnState)?;
     let age_ms = broker.env().expiry_ms().saturating_sub(standing.since_ms);
     // In this order: a transaction that ends in between has got its marker, and then the one below ends
     // nothing.
+    let fate = hanging::fates_in(context.transactions(), &view).await.remove(&open.first_offset);
     if wanted.transaction_result {
-        if !context.transactions().has_committed(producer.id).await {
+        let may_be_committed = match fate {
+            Some(fate) => matches!(fate, Fate::Committed | Fate::MayBeCommitted),
+            // A coordinator is missing, or runs an earlier release.
+            None => context.transactions().has_committed(producer.id).await,
+        };
+        if !may_be_committed {
             return Err(ResponseError::InvalidTxnState);
         }
+    } else if fate == Some(Fate::Committed) {
+        return Err(ResponseError::InvalidTxnState);
     } else if age_ms <= broker.config().transaction_max_timeout_ms.into()
         && context.transactions().may_be_open(producer.id).await
     {
@@ -76,7 +84,7 @@ async fn end(
         );
         return Err(ResponseError::InvalidTxnState);
     }
-    if hanging.epoch != producer.epoch {
+    if open.epoch != producer.epoch {
         return Err(ResponseError::InvalidProducerEpoch);
     }
     let marker = Marker {
@@ -84,7 +92,7 @@ async fn end(
         coordinator_epoch: wanted.coordinator_epoch,
         is_commit: wanted.transaction_result,
         number: Marker::BY_OPERATOR,
-        first_offset: Some(hanging.first_offset),
+        first_offset: Some(open.first_offset),
     };
     let member = [Member { topic: topic.to_owned(), partition: number, group: view.group }];
     match tokio::time::timeout(TIMEOUT, markers::write_here(context.groups(), marker, &member)).await {

@@ -12,6 +12,9 @@ use kafka_protocol::messages::{
 use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
 use super::topics::{Topic, TopicPartition};
+use crate::coordinator::transactions::fate::Fate;
+use crate::ops::transaction_report::FATE_TAG;
+use crate::versioned;
 
 /// A response has all producers of each partition.
 const PARTITIONS_PER_REQUEST: usize = 500;
@@ -24,6 +27,8 @@ pub(crate) struct Open {
     pub(crate) producer_id: i64,
     /// The timestamp of its last record, if that has one.
     pub(crate) last_written_ms: Option<i64>,
+    /// What the coordinators have told the leader, if it was to ask them and all have responded.
+    pub(crate) fate: Option<Fate>,
     leader: i32,
     producer_epoch: i16,
     coordinator_epoch: i32,
@@ -62,6 +67,7 @@ impl Search {
                     start_offset: one.current_txn_start_offset,
                     producer_id: one.producer_id.0,
                     last_written_ms: Some(one.last_timestamp).filter(|time_ms| *time_ms >= 0),
+                    fate: one.unknown_tagged_fields.get(&FATE_TAG).and_then(|it| versioned::decode(it).ok()),
                     leader,
                     producer_epoch: i16::try_from(one.producer_epoch).unwrap_or(-1),
                     coordinator_epoch: one.coordinator_epoch.max(0),
@@ -71,12 +77,14 @@ impl Search {
     }
 }
 
-fn request(partitions: &[(&str, i32)]) -> DescribeProducersRequest {
+fn request(partitions: &[(&str, i32)], wants_fates: bool) -> DescribeProducersRequest {
     let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|of_topic| {
         let numbers = of_topic.iter().map(|(_, number)| *number).collect();
         TopicRequest::default().with_name(topic_name(of_topic[0].0)).with_partition_indexes(numbers)
     });
-    DescribeProducersRequest::default().with_topics(topics.collect())
+    let mut request = DescribeProducersRequest::default().with_topics(topics.collect());
+    request.unknown_tagged_fields.extend(wants_fates.then(|| (FATE_TAG, bytes::Bytes::new())));
+    request
 }
 
 impl Cluster {
@@ -85,6 +93,24 @@ impl Cluster {
         &mut self,
         topics: &[Topic],
         is_wanted: impl Fn(&str, i32) -> bool,
+    ) -> Search {
+        self.search_open(topics, is_wanted, false).await
+    }
+
+    /// The same with fates, for which the leaders ask all coordinators.
+    pub(crate) async fn open_with_fates(
+        &mut self,
+        topics: &[Topic],
+        is_wanted: impl Fn(&str, i32) -> bool,
+    ) -> Search {
+        self.search_open(topics, is_wanted, true).await
+    }
+
+    async fn search_open(
+        &mut self,
+        topics: &[Topic],
+        is_wanted: impl Fn(&str, i32) -> bool,
+        wants_fates: bool,
     ) -> Search {
         let (mut search, mut unasked) = (Search::default(), BTreeMap::<i32, Vec<(&str, i32)>>::new());
         for topic in topics {
@@ -103,10 +129,8 @@ impl Cluster {
         }
         while !unasked.is_empty() {
             let requests = unasked.iter_mut().map(|(leader, partitions)| {
-                (
-                    *leader,
-                    request(&partitions.split_off(partitions.len().saturating_sub(PARTITIONS_PER_REQUEST))),
-                )
+                let next = partitions.split_off(partitions.len().saturating_sub(PARTITIONS_PER_REQUEST));
+                (*leader, request(&next, wants_fates))
             });
             for (leader, response) in self.each(requests.collect(), 0..=0).await {
                 match response {

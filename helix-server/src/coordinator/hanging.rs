@@ -21,12 +21,15 @@ use crate::partition::batch::{Marker, Producer};
 use crate::partition::view::PartitionView;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The clients' default of `transaction.timeout.ms`. Few transactions get older, so few need a question.
+/// The clients' default of `transaction.timeout.ms`. Few transactions get older, so few need a question. An
+/// earlier question is just as safe.
 const USUAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits the size of a question.
 const MAX_PER_CALL: usize = 1000;
 /// For the responses of the coordinators, and for the markers.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// For the responses of the coordinators, while an operator waits.
+const OPERATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where an open transaction begins: its partition, and its first offset.
 type Start = (GroupId, i64);
@@ -35,6 +38,10 @@ type Start = (GroupId, i64);
 struct Suspect {
     first_offset: i64,
     overdue: Overdue,
+    /// It began under an earlier leader, so the election may have lost its marker.
+    is_inherited: bool,
+    /// When this replica first had it, as leader or follower.
+    since_ms: i64,
 }
 
 pub(crate) async fn run(groups: &GroupCoordinators, coordinators: &TransactionCoordinators) {
@@ -49,17 +56,37 @@ pub(crate) async fn run(groups: &GroupCoordinators, coordinators: &TransactionCo
         let max_timeout =
             Duration::from_millis(broker.config().transaction_max_timeout_ms.unsigned_abs().into());
         let mut suspects = open_transactions(broker, &mut first_seen).await;
-        suspects.retain(|it| it.overdue.age >= max_timeout.min(USUAL_TIMEOUT));
+        // Coordinators soon forget a decision, and a wait would begin again under each leader.
+        suspects.retain(|it| it.is_inherited || it.overdue.age >= max_timeout.min(USUAL_TIMEOUT));
         for suspects in suspects.chunks(MAX_PER_CALL) {
             let overdue: Vec<Overdue> = suspects.iter().map(|it| it.overdue).collect();
             let Ok(Some(fates)) = timeout(TIMEOUT, coordinators.fates(&overdue)).await else { break };
             let decided = suspects.iter().zip(fates).filter_map(|(suspect, fate)| {
-                Some(end(groups, suspect, is_commit(fate, suspect.overdue.age, max_timeout)?))
+                let held_ms = broker.env().expiry_ms().saturating_sub(suspect.since_ms);
+                let held = Duration::from_millis(held_ms.try_into().unwrap_or(0));
+                Some(end(groups, suspect, is_commit(fate, held.max(suspect.overdue.age), max_timeout)?))
             });
             // The next round repeats the markers that are late.
             let _is_late = timeout(TIMEOUT, join_all(decided)).await;
         }
     }
+}
+
+/// The fates of the open transactions of a partition, by their first offsets. Empty unless every coordinator
+/// responds.
+pub(crate) async fn fates_in(
+    coordinators: &TransactionCoordinators,
+    view: &PartitionView,
+) -> BTreeMap<i64, Fate> {
+    let mut known = BTreeMap::new();
+    for suspects in open_in(view).chunks(MAX_PER_CALL) {
+        let overdue: Vec<Overdue> = suspects.iter().map(|it| it.overdue).collect();
+        let Ok(Some(fates)) = timeout(OPERATOR_TIMEOUT, coordinators.fates(&overdue)).await else {
+            return BTreeMap::new();
+        };
+        known.extend(suspects.iter().map(|it| it.first_offset).zip(fates));
+    }
+    known
 }
 
 /// The outcome of a transaction; `None` if it stays open for now.
@@ -92,10 +119,12 @@ async fn open_transactions(broker: &Broker, first_seen: &mut BTreeMap<Start, Ins
 
 /// The open transactions of a partition, without their ages.
 fn open_in(view: &PartitionView) -> Vec<Suspect> {
-    let transactions = view.transactions();
-    if transactions.first_unstable().is_none() {
+    if view.transactions().first_unstable().is_none() {
         return Vec::new();
     }
+    let epoch = view.leadership().epoch;
+    let led_from = view.epochs().entries().iter().find(|it| it.epoch >= epoch).map(|it| it.start_offset);
+    let transactions = view.transactions();
     let open = transactions.producers().iter().filter_map(|(id, standing)| {
         let open = standing.open?;
         let overdue = Overdue {
@@ -104,7 +133,8 @@ fn open_in(view: &PartitionView) -> Vec<Suspect> {
             last_ended: standing.ended.map_or(0, |ended| ended.number),
             age: Duration::ZERO,
         };
-        Some(Suspect { first_offset: open.first_offset, overdue })
+        let is_inherited = led_from.is_none_or(|offset| open.first_offset < offset);
+        Some(Suspect { first_offset: open.first_offset, overdue, is_inherited, since_ms: standing.since_ms })
     });
     open.collect()
 }

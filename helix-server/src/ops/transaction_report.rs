@@ -74,6 +74,10 @@ pub(crate) fn shell_word(text: &str) -> String {
 /// In OffsetFetch, asks for the producer id that holds each unstable offset. A partition of the response has
 /// it.
 pub(crate) const HOLDER_TAG: i32 = 0x4858;
+/// In DescribeProducers, asks what the coordinators know of each open transaction. A producer of the response
+/// has its `Fate`, unless a coordinator is missing.
+pub(crate) const FATE_TAG: i32 = 0x4858;
+
 #[cfg(test)]
 mod tests {
     use super::*;

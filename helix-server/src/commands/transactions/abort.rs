@@ -11,7 +11,8 @@ use crate::client::transactions::{COMMITTED, OPEN_STATES, Transaction};
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
-use crate::ops::transaction_report::{abort_by_id, shell_word};
+use crate::coordinator::transactions::fate::Fate;
+use crate::ops::transaction_report::{abort_by_id, commit_in_partition, shell_word};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 #[command(group = ArgGroup::new("transaction").args(["id", "topic"]).required(true))]
@@ -78,10 +79,19 @@ impl AbortArgs {
     /// A marker in one partition would tear a transaction apart that its coordinator still commits. Returns a
     /// warning, which may be empty.
     async fn check_coordinators(&self, cluster: &mut Cluster, open: &Open) -> Result<&'static str, Failure> {
+        if open.fate == Some(Fate::Committed) {
+            let command = commit_in_partition(&open.partition.0, open.partition.1, open.start_offset);
+            return Err(Failure::new(format!(
+                "the transaction was committed, and only this partition lacks its marker. To end it: {command}"
+            )));
+        }
         let topics = cluster.all_topics().await?;
         let states = [&OPEN_STATES[..], &[COMMITTED]].concat();
         let (mut known, errors) = cluster.transactions(&states, &topics).await;
-        let has_committed = known.iter().any(|one| one.has_committed(open.producer_id));
+        let may_be_committed = open.fate.map_or_else(
+            || known.iter().any(|one| one.has_committed(open.producer_id)),
+            |fate| fate == Fate::MayBeCommitted,
+        );
         known.retain(Transaction::is_open);
         if let Some(owner) = known.iter().find(|one| one.will_end(open.producer_id, &open.partition)) {
             return Err(Failure::new(format!(
@@ -91,8 +101,8 @@ impl AbortArgs {
             )));
         }
         match errors.first().filter(|_| !self.force) {
-            None if has_committed => {
-                Ok(" It has COMMITTED its last transaction: `transactions commit` keeps them.")
+            None if may_be_committed => {
+                Ok(" It may have COMMITTED them, and other partitions would then keep their part.")
             }
             None => Ok(""),
             Some(error) => Err(Failure::new(format!(

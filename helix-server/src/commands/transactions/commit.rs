@@ -33,7 +33,7 @@ impl CommitArgs {
             .ask(&format!("This lets consumers read the open records of producer {producer} in {name}."))?;
         cluster.write_marker(&open, true).await.map_err(|error| match error.kafka_error() {
             Some(ResponseError::InvalidTxnState) => Failure::new(format!(
-                "{name}: no coordinator confirms that producer {producer} has committed its last transaction. \
+                "{name}: no coordinator confirms that producer {producer} has committed this transaction. \
                  See `helix-server transactions list`"
             )),
             _ => error.into(),

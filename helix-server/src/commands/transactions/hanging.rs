@@ -41,6 +41,6 @@ pub(super) async fn check_ended(cluster: &mut Cluster, open: &Open) -> Result<()
 
 async fn open_in(cluster: &mut Cluster, (topic, number): &TopicPartition) -> Result<Vec<Open>, Failure> {
     let topics = cluster.topics(std::slice::from_ref(topic)).await?;
-    let search = cluster.open_transactions(&topics, |_, other| other == *number).await;
+    let search = cluster.open_with_fates(&topics, |_, other| other == *number).await;
     Failure::of_all(&search.errors).map(|()| search.open)
 }

@@ -15,6 +15,7 @@ use crate::commands::output::Output;
 use crate::commands::table::Table;
 use crate::commands::time::{self, now_ms, parse_duration};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::coordinator::transactions::fate::Fate;
 use crate::ops::transaction_report::{abort_in_partition, commit_in_partition, shell_word};
 use crate::ordered::OrderBy;
 
@@ -58,7 +59,7 @@ impl ListArgs {
         let is_searched = |topic: &str, _| self.wants(HANGING) && topic != TRANSACTIONS_TOPIC;
         let mut search = cluster.open_transactions(&topics, is_searched).await;
         let (known, errors) = cluster.transactions(&self.states_to_ask(), &topics).await;
-        keep_hanging(cluster, &topics, &known, &mut search).await;
+        keep_hanging(cluster, &topics, &known, errors.is_empty(), &mut search).await;
 
         let (mut table, now_ms) = (Table::new(COLUMNS), now_ms());
         let name = |one: &Transaction| if output.is_json() { one.id.clone() } else { shell_word(&one.id) };
@@ -90,7 +91,7 @@ impl ListArgs {
         }
         output.table(&table)?;
         if errors.is_empty() {
-            search.open.iter().for_each(|open| advise(open, &known));
+            search.open.iter().for_each(|open| eprintln!("{}", advice(open)));
         }
         fail_if_partial(errors.into_iter().chain(search.errors))
     }
@@ -122,7 +123,13 @@ impl ListArgs {
 }
 
 /// Keeps what no coordinator will end. It may just have ended, so its leader is asked again.
-async fn keep_hanging(cluster: &mut Cluster, topics: &[Topic], known: &[Transaction], search: &mut Search) {
+async fn keep_hanging(
+    cluster: &mut Cluster,
+    topics: &[Topic],
+    known: &[Transaction],
+    has_all_coordinators: bool,
+    search: &mut Search,
+) {
     let mut ending: Vec<&Transaction> = known.iter().filter(|one| one.is_open()).collect();
     ending.order_by_key(|one| one.producer_id);
     search.open.retain(|open| {
@@ -132,8 +139,12 @@ async fn keep_hanging(cluster: &mut Cluster, topics: &[Topic], known: &[Transact
     let is_suspect = |topic: &str, number| {
         search.open.iter().any(|open| open.partition.1 == number && open.partition.0 == topic)
     };
-    let again = cluster.open_transactions(topics, is_suspect).await;
-    search.open.retain(|open| again.open.iter().any(|still| still.is(open)));
+    let again = match has_all_coordinators {
+        true => cluster.open_with_fates(topics, is_suspect).await,
+        false => cluster.open_transactions(topics, is_suspect).await,
+    };
+    let still = search.open.iter().filter_map(|open| again.open.iter().find(|still| still.is(open)));
+    search.open = still.cloned().collect();
     search.errors.extend(again.errors);
 }
 
@@ -145,16 +156,28 @@ fn place(open: &Open, is_json: bool) -> Value {
     }
 }
 
-fn advise(open: &Open, known: &[Transaction]) {
+/// Names a command only where the coordinators know the outcome.
+fn advice(open: &Open) -> String {
     let Open { partition: (topic, partition), start_offset, producer_id, .. } = open;
-    if known.iter().any(|one| one.has_committed(*producer_id)) {
-        let command = commit_in_partition(topic, *partition, *start_offset);
-        eprintln!(
-            "producer {producer_id} has committed its last transaction. If that is the hanging one: {command}"
-        );
-    } else {
-        let command = abort_in_partition(topic, *partition, *start_offset);
-        eprintln!("to end the hanging transaction of producer {producer_id}: {command}");
+    let which = format!("the transaction of producer {producer_id} in {topic}-{partition}");
+    match open.fate {
+        Some(Fate::Committed) => format!(
+            "{which} was committed. Helix commits it there within a minute. To do that now: {}",
+            commit_in_partition(topic, *partition, *start_offset)
+        ),
+        Some(Fate::Abandoned) => format!(
+            "no coordinator has committed {which}. Helix aborts it within a minute. To do that now: {}",
+            abort_in_partition(topic, *partition, *start_offset)
+        ),
+        Some(Fate::MayBeCommitted) => format!(
+            "the coordinators can't tell whether {which} was committed. Helix aborts it after \
+             transaction.max.timeout.ms. Commit it only if consumers got its records in other partitions"
+        ),
+        Some(Fate::Pending) => format!("a coordinator may still end {which}: wait for it"),
+        None => format!(
+            "the outcome of {which} is unknown, because a node does not respond or runs an earlier release. \
+             Try again, or see whether consumers got its records in other partitions"
+        ),
     }
 }
 

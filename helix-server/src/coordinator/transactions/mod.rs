@@ -9,6 +9,7 @@
 //! the next transaction's first record usually takes its place.
 
 pub(crate) mod call;
+mod decisions;
 pub(crate) mod fate;
 pub(crate) mod records;
 mod rules;
@@ -24,6 +25,7 @@ use helix_raft::planted;
 use tokio::time::Instant;
 
 use self::call::{Answer, Granted, Listed, Markers, Origin, Request, TransactionCall, TransactionError};
+use self::decisions::Decisions;
 use self::rules::Step;
 use self::space::Limits;
 use self::state::{Phase, RaisedBy, Transaction};
@@ -100,6 +102,7 @@ pub(crate) struct Transactions {
     /// The leader of this epoch may have lacked the partition's newest records.
     cut_epoch: Option<i32>,
     table: Table,
+    decisions: Decisions,
     active: BTreeMap<Arc<str>, Activity>,
     wake: BTreeSet<(Instant, Arc<str>)>,
     connections: Connections,
@@ -116,6 +119,7 @@ impl Transactions {
             epoch,
             cut_epoch: None,
             table,
+            decisions: Decisions::default(),
             active,
             wake,
             connections,
@@ -379,6 +383,9 @@ impl StateMachine for Transactions {
         if let Some(before) = before.filter(|before| Some(*before) != after) {
             self.connections.remove(before);
         }
+        if let Some(state) = &state {
+            self.decisions.note(state);
+        }
         self.table.set(id.into(), state);
         Ok(())
     }
@@ -409,7 +416,8 @@ impl StateMachine for Transactions {
             TransactionCall::Count(reply) => reply.send(self.table.count()),
             TransactionCall::Describe(id, reply) => reply.send(self.table.get(&id).cloned()),
             TransactionCall::Fates(overdue, reply) => {
-                reply.send(fate::of_all(self.table.iter().map(|(_, state)| state), &overdue, now.unix_ms));
+                let states = self.table.iter().map(|(_, state)| state);
+                reply.send(fate::of_all(states, &self.decisions, &overdue, now.unix_ms));
             }
             TransactionCall::List(filter, reply) => {
                 let selected = self.table.iter().filter(|(_, state)| filter.selects(state));

@@ -447,13 +447,13 @@ async fn a_transaction_whose_marker_is_destroyed_commits_only_if_its_coordinator
         assert_has(forced.ok(), "may have lost its marker");
         until("all leaders", async || run(program(&recover[..4]).arg("--all"), "").succeeded.then_some(()))
             .await;
+        // The new leader may end the transaction at any moment.
+        let wrong = if is_commit { COMMIT.replace("commit", "abort") } else { COMMIT.to_owned() };
         let list = cluster.run("transactions list --state hanging");
-        assert_eq!(list.errors.contains(COMMIT), is_commit, "{list:?}");
-        if is_commit {
-            cluster.run(COMMIT).ok();
-            assert_eq!(cluster.run("consume orders").ok(), "the only record\n");
-        } else {
-            assert_has(cluster.run(COMMIT).error(), "no coordinator confirms");
-        }
+        assert!(!list.errors.contains(&wrong), "{list:?}");
+        assert!(!cluster.run(&wrong).succeeded);
+        cluster.run_with("produce orders", "plain\n").ok();
+        let read = async || Some(cluster.run("consume orders").out).filter(|it| it.contains("plain"));
+        assert_eq!(until("the marker", read).await.contains("the only record"), is_commit);
     }
 }

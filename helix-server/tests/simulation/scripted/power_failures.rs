@@ -10,9 +10,12 @@ use super::*;
 use crate::clients::mover;
 use crate::clients::transactional::{END_TXN, Sender};
 use crate::clients::transactor::{Target, connect_to_coordinator};
+use crate::witness::Path;
 
 /// The leader asks about a transaction after a minute.
 const LOOKED_AT: Duration = Duration::from_secs(90);
+/// A new leader asks in its next round.
+const NEXT_ROUND: Duration = Duration::from_secs(15);
 const COORDINATORS: [Place; 3] = [0, 2, 3];
 const LEADER: Place = 1;
 
@@ -70,6 +73,33 @@ fn an_only_replica_loses_nothing_unless_its_node_declines_syncs() {
 }
 
 #[test]
+fn the_election_of_an_only_replica_is_unclean_only_if_it_did_not_sync() {
+    for (node_declines, topic_declines) in [(false, false), (true, false), (false, true)] {
+        block_on(async {
+            let mut world = unsynced_cluster(3, node_declines).await;
+            if topic_declines {
+                admin::configure(
+                    &world.nodes,
+                    Some(TOPIC),
+                    &[("helix.write.durability", "replication-only")],
+                )
+                .await;
+            }
+            move_topic(&world, LEADER).await;
+            leader(&world).await;
+            let machine = &mut world.machines[LEADER];
+            machine.lose_power();
+            machine.power_up();
+            machine.start();
+            leader(&world).await;
+            let unclean = world.witness.seen().count(Path::UncleanRecovery);
+            assert_eq!(unclean, u64::from(node_declines || topic_declines));
+            assert_eq!(world.witness.verdict(), None);
+        });
+    }
+}
+
+#[test]
 fn flush_ms_limits_what_an_unsynced_replica_can_lose() {
     for (flush_ms, loses) in [("100", false), ("60000", true)] {
         block_on(async {
@@ -88,12 +118,16 @@ async fn cluster_with_producer(raises_epoch: bool) -> (World, Sender) {
     move_coordinators(&world, &COORDINATORS.map(|place| place as i32 + 1)).await;
     move_topic(&world, LEADER).await;
     let mut sender = Sender { id: "id".to_owned(), producer: Producer { id: -1, epoch: -1 }, raises_epoch };
-    let (init, code) = (sender.init(false, 900_000), |it: &InitProducerIdResponse| it.error_code);
-    let given =
-        outcome(&world, Target::Transaction, (ApiKey::InitProducerId, 1), &init, code).await.expect("an id");
-    sender.producer = Producer { id: given.producer_id.0, epoch: given.producer_epoch };
+    restart(&world, &mut sender).await;
     settle().await;
     (world, sender)
+}
+
+async fn restart(world: &World, sender: &mut Sender) {
+    let (init, code) = (sender.init(false, 900_000), |it: &InitProducerIdResponse| it.error_code);
+    let given =
+        outcome(world, Target::Transaction, (ApiKey::InitProducerId, 1), &init, code).await.expect("an id");
+    sender.producer = Producer { id: given.producer_id.0, epoch: given.producer_epoch };
 }
 
 async fn commit(world: &World, sender: &Sender) {
@@ -144,13 +178,54 @@ fn a_lost_commit_marker_is_written_again_only_if_it_certainly_belongs_to_the_tra
             settle().await;
             forget(&mut world, &[LEADER], async |it| commit(it, &sender).await).await;
             assert_eq!(is_committed(&world).await, None);
-            tokio::time::sleep(LOOKED_AT).await;
+            tokio::time::sleep(NEXT_ROUND).await;
             assert_eq!(is_committed(&world).await, at_first);
             // The default of transaction.max.timeout.ms.
             tokio::time::sleep(Duration::from_mins(if at_first.is_none() { 15 } else { 0 })).await;
             assert_eq!(is_committed(&world).await, Some(at_last));
         });
     }
+}
+
+#[test]
+fn a_lost_commit_marker_is_written_again_after_the_producer_has_restarted() {
+    for raises_epoch in [true, false] {
+        block_on(async {
+            let (mut world, mut sender) = cluster_with_producer(raises_epoch).await;
+            // In transaction version 1, only an earlier marker tells which transaction is open.
+            write_in_transaction(&world, &sender, 0).await.unwrap();
+            commit(&world, &sender).await;
+            restart(&world, &mut sender).await;
+            write_in_transaction(&world, &sender, 0).await.unwrap();
+            settle().await;
+            forget(&mut world, &[LEADER], async |it| {
+                commit(it, &sender).await;
+                restart(it, &mut sender).await;
+            })
+            .await;
+            assert_eq!(fetch(&world).await.last_stable_offset, 2);
+            tokio::time::sleep(NEXT_ROUND).await;
+            let data = fetch(&world).await;
+            assert_eq!(
+                (data.last_stable_offset, data.aborted_transactions.unwrap_or_default()),
+                (4, Vec::new())
+            );
+        });
+    }
+}
+
+#[test]
+fn a_transaction_ends_although_its_leader_keeps_changing() {
+    block_on(async {
+        let (mut world, sender) = cluster_with_producer(false).await;
+        forget(&mut world, &COORDINATORS, async |it| write_in_transaction(it, &sender, 0).await.unwrap())
+            .await;
+        for place in [4, LEADER] {
+            move_topic(&world, place).await;
+            tokio::time::sleep(NEXT_ROUND).await;
+        }
+        assert_eq!(is_committed(&world).await, Some(false));
+    });
 }
 
 #[test]

@@ -204,10 +204,13 @@ fn a_transaction_whose_coordinator_has_lost_it_can_be_aborted_at_once() {
         [("transaction.state.log.num.partitions", "1"), ("transaction.state.log.replication.factor", "1")];
     let (mut cluster, proxies) = start_cluster_with("hanging", &settings);
     let mut client = Client::start(&proxies, "hanging", Protocol::V2, NODES);
-    client.send(&[0], "committed");
-    client.end(true);
-    client.send(&[0], "hanging");
     let node = client.coordinator();
+    // A new leader would abort the transaction by itself within seconds.
+    let partitions = client.admin.await_leaders(&client.topic, DEADLINE).or_panic().partitions;
+    let partition = partitions.iter().find(|one| one.leader as u32 != node).unwrap().partition;
+    client.send(&[partition], "committed");
+    client.end(true);
+    client.send(&[partition], "hanging");
     cluster.lose_disk(node).or_panic();
     cluster.start_node(node).or_panic();
     let (binary, http, bootstrap) =
@@ -224,9 +227,9 @@ fn a_transaction_whose_coordinator_has_lost_it_can_be_aborted_at_once() {
         let (is_whole, listed) = run(format!("transactions list --bootstrap {bootstrap}"));
         if is_whole && listed.contains("Hanging") { Ok(listed) } else { Err(recovered + &listed) }
     });
-    let abort = "transactions abort --topic hanging --partition 0 --start-offset 2";
-    assert!(listed.or_panic().contains(abort));
+    let abort = format!("transactions abort --topic hanging --partition {partition} --start-offset 2");
+    assert!(listed.or_panic().contains(&abort));
     let (is_aborted, said) = run(format!("{abort} --bootstrap {bootstrap}"));
     assert!(is_aborted, "{said}");
-    assert_eq!(client.committed(0), ["committed"]);
+    assert_eq!(client.committed(partition), ["committed"]);
 }
