@@ -29,7 +29,7 @@ impl Housekeeper {
     pub(crate) fn does(self, job: &HousekeeperJob) -> bool {
         let thread = match job {
             HousekeeperJob::Seal | HousekeeperJob::SyncNames | HousekeeperJob::RefreshSpace => Self::Sealer,
-            HousekeeperJob::Prepare => Self::Preparer,
+            HousekeeperJob::Prepare | HousekeeperJob::ZeroFill => Self::Preparer,
             HousekeeperJob::Writeback { .. } => Self::Flusher,
         };
         self == thread
@@ -56,6 +56,14 @@ fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, schedule: Schedule) {
     match job {
         HousekeeperJob::Seal => seal_waiting(shared, schedule),
         HousekeeperJob::Prepare => prepare_ahead(shared),
+        HousekeeperJob::ZeroFill => {
+            // The segment is usable without its zeros, and its first sync reports a failing disk.
+            if let Some(segment) = shared.pool.next_prepared()
+                && let Err(error) = segment.zero_fill.write_piece(&*segment.file, &shared.options)
+            {
+                tracing::debug!(%error, segment = %segment.id, "writing zeros");
+            }
+        }
         HousekeeperJob::SyncNames => {
             if let Err(error) = shared.names.sync_all(&*shared.disk) {
                 shared.fail(&FatalError::new("syncing the directory", error));
@@ -134,6 +142,7 @@ fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     let id = shared.allocate_segment_id();
     let name = FileName::Segment(id).to_string();
     let spare = shared.pool.take_durable_spare();
+    let gains_from_zeros = spare.is_none() && !shared.disk.copies_on_write();
     let file = match spare {
         Some(spare) => {
             let spare_name = FileName::Spare(spare.id).to_string();
@@ -157,7 +166,11 @@ fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
         None => shared.disk.create(&name, shared.options.segment_bytes)?,
     };
     shared.names.give(id);
-    Ok(Segment::new(id, file))
+    let segment = Segment::new(id, file);
+    if gains_from_zeros {
+        segment.zero_fill.allow();
+    }
+    Ok(segment)
 }
 
 /// Takes segments out of use. When this returns, their files have been removed or renamed; the next directory

@@ -92,6 +92,7 @@ mod stats;
 mod types;
 mod wal;
 mod write;
+mod zero_fill;
 
 pub use error::{
     AppendError, CloseError, FatalError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError,

@@ -50,7 +50,8 @@ pub struct WalOptions {
     /// wait for all of it.
     pub large_record_bytes: usize,
     /// The kernel is asked to start writeback after this many bytes, so that a later sync has little to do.
-    /// Best a multiple of 2 MiB, the size of the largest pages in the page cache.
+    /// Best a multiple of 2 MiB, the size of the largest pages in the page cache. Zeros for the next
+    /// segment are written in sixteenths of it.
     pub writeback_bytes: u64,
     /// Unsynced bytes are synced after this time even without a request, ...
     pub background_sync_ms: u64,

@@ -105,6 +105,11 @@ impl SegmentPool {
         taken
     }
 
+    /// The segment that the writer takes next, which it may do at any time.
+    pub(crate) fn next_prepared(&self) -> Option<Arc<Segment>> {
+        self.files.lock().prepared.front().cloned()
+    }
+
     /// Makes a waiting [`Self::take_prepared`] ask again whether the log has failed.
     pub(crate) fn wake(&self) {
         // With the lock, the waiter is either before its question or asleep.

@@ -3,6 +3,7 @@
 //! No lock here is held during IO.
 
 use std::collections::VecDeque;
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -71,6 +72,8 @@ pub(crate) enum HousekeeperJob {
     Seal,
     /// Prepare segments for the writer.
     Prepare,
+    /// Write a piece of zeros into the next segment.
+    ZeroFill,
     /// Make the names of new segments durable, so that no sync that somebody waits for has to do it.
     SyncNames,
     Writeback {
@@ -481,9 +484,14 @@ impl WalShared {
 
     /// Queues a refresh of the free space, unless one is queued.
     pub(crate) fn refresh_space_soon(&self) {
-        let is_due = self.jobs.lock().pending.iter().any(|job| matches!(job, HousekeeperJob::RefreshSpace));
-        if !is_due {
-            self.push_job(HousekeeperJob::RefreshSpace);
+        self.push_job_once(HousekeeperJob::RefreshSpace);
+    }
+
+    /// Queues a job, unless one of its kind is queued.
+    pub(crate) fn push_job_once(&self, job: HousekeeperJob) {
+        let is_queued = self.jobs.lock().pending.iter().any(|it| discriminant(it) == discriminant(&job));
+        if !is_queued {
+            self.push_job(job);
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use crate::disk::DiskFile;
 use crate::format::frame::{FrameSeed, read_u32, read_u64};
 use crate::types::{Lsn, POSITION_END, QUANTITY_END, SegmentId};
+use crate::zero_fill::ZeroFill;
 
 /// Size of the header. The first frame follows it.
 pub(crate) const SEGMENT_HEADER_BYTES: u64 = 64;
@@ -189,11 +190,18 @@ pub(crate) struct Segment {
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) seed: FrameSeed,
     pub(crate) cache_state: PageCacheState,
+    pub(crate) zero_fill: ZeroFill,
 }
 
 impl Segment {
     pub(crate) fn new(id: SegmentId, file: Arc<dyn DiskFile>) -> Arc<Self> {
-        Arc::new(Self { id, file, seed: FrameSeed::new(id), cache_state: PageCacheState::default() })
+        Arc::new(Self {
+            id,
+            file,
+            seed: FrameSeed::new(id),
+            cache_state: PageCacheState::default(),
+            zero_fill: ZeroFill::default(),
+        })
     }
 
     pub(crate) fn name(&self) -> String {

@@ -32,6 +32,7 @@ use crate::write::large_write::{self, LargeWrite, Place};
 use crate::write::quick;
 use crate::write::tail::{self, LogTail, TailState};
 use crate::write::throttle::Throttle;
+use crate::zero_fill::ShortWrites;
 
 /// Approximate limit of one vectored write, so that the first append in it does not wait for all others.
 const BATCH_BYTES: u64 = 8 << 20;
@@ -126,6 +127,7 @@ pub(crate) struct Writer {
     resumed: VecDeque<AppendUnit>,
     /// Headers and padding of the batch; reused between writes.
     scratch: Vec<u8>,
+    short_writes: ShortWrites,
     throttle: Throttle,
     /// Bytes that the throttle has not been asked about yet.
     unthrottled_bytes: u64,
@@ -162,6 +164,7 @@ impl Writer {
             large: None,
             resumed: VecDeque::new(),
             scratch: Vec::new(),
+            short_writes: ShortWrites::default(),
             unthrottled_bytes: 0,
             has_thread: false,
         }
@@ -509,6 +512,7 @@ impl Writer {
                 prepared.map_err(|error| self.no_segment(error))?
             }
         };
+        segment.zero_fill.end();
         let short = self.shared.short_segment.get().filter(|(id, _)| *id == segment.id);
         let mut capacity = short.map_or(self.shared.options.segment_bytes, |(_, bytes)| *bytes);
         if needed_bytes > capacity {
@@ -680,6 +684,10 @@ impl Writer {
         // the next write continues must not be among them.
         let end = active.position - active.position % self.shared.options.writeback_bytes.max(1);
         self.start_writeback(active, end);
+        let is_synced = batch.finished.iter().any(|unit| unit.durability == Durability::Synced);
+        if is_synced && self.short_writes.count(batch.bytes, &self.shared.options) {
+            self.shared.push_job_once(HousekeeperJob::ZeroFill);
+        }
         let written = Written { segment: Arc::clone(&active.segment), record_bytes };
         self.complete(batch, Some(&written));
         self.wait_for_disk(record_bytes);

@@ -136,7 +136,8 @@ fn pages_leave_once_their_reader_has_passed_them() {
     assert!(disk.cached_bytes() > 21_000_000);
     *unread.lock().unwrap() = Offset(210);
     wal.reclaim_some(COMMITTED, ReclaimLimits { thorough: false, ..ReclaimLimits::NONE }).unwrap();
-    assert!(disk.cached_bytes() < SEGMENT_BYTES, "{}", disk.cached_bytes());
+    // The active segment stays, and so do the zeros of the next one.
+    assert!(disk.cached_bytes() < 2 * SEGMENT_BYTES, "{}", disk.cached_bytes());
 }
 
 /// Sorts a segment with a crash after each operation of the disk, then removes the start of the sorted group.

@@ -14,6 +14,7 @@ mod reclaiming;
 mod rewriting;
 mod sealing;
 mod space;
+mod zero_fill;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
