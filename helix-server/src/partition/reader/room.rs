@@ -28,8 +28,11 @@ impl<'a> Room<'a> {
     /// `None` for any other replica.
     pub(crate) fn of(wal: &'a Wal, view: &'a PartitionView, section: &'a CleanSection) -> Option<Self> {
         let config = view.config();
-        let (limit_bytes, allowed_end) = (config.retention_bytes.try_into().ok()?, view.compactable()?.end);
-        let spares = config.is_compacted() && config.compaction.spares_newest && allowed_end > 0;
+        let limit_bytes = config.retention_bytes.try_into().ok()?;
+        // A new partition may pass its limit before the leader has allowed any compaction.
+        let allowed_end = view.compactable().map_or(0, |allowed| allowed.end);
+        let is_tiered = view.segments().last().is_some();
+        let spares = config.is_compacted() && config.compaction.spares_newest && !is_tiered;
         spares.then_some(Self { wal, view, section, limit_bytes, allowed_end })
     }
 

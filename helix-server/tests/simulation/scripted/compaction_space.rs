@@ -5,7 +5,7 @@ use helix_server::config::compaction::HeadSizes;
 use super::compaction::{offsets, put, table};
 use super::moves::{move_to, settle, stop, throttle};
 use super::*;
-use crate::clients::keyed::{self, TABLE};
+use crate::clients::keyed::{self, Keyed, TABLE};
 use crate::clients::mover;
 use crate::witness::Path;
 
@@ -154,6 +154,125 @@ fn assert_left_on_a_short_disk(value_bytes: usize, left: &[i64]) {
         tokio::time::sleep(120 * SETTLED).await;
         assert_eq!([offsets(&table, 0).await, offsets(&table, 2).await], [&[0, 1], left]);
     });
+}
+
+const COLD_KEYS: usize = 20;
+
+/// A table of 20 kB that no client updates, with retention and the default sparing.
+async fn cold_table(world: &World, configs: &[(&'static str, &'static str)]) -> Keyed {
+    let table = table(world).await;
+    let usual = [
+        ("cleanup.policy", "compact,delete"),
+        ("retention.ms", "-1"),
+        ("segment.ms", "604800000"),
+        ("min.cleanable.dirty.ratio", "0.5"),
+    ];
+    admin::configure(&world.nodes, Some(TABLE), &[&usual, configs].concat()).await;
+    write_keys(&table, (0..COLD_KEYS).map(|number| format!("c{number}")), Some(900)).await;
+    table
+}
+
+/// Writes a batch for each key, exactly once.
+async fn write_keys(table: &Keyed, keys: impl Iterator<Item = String>, value_bytes: Option<usize>) {
+    let end = async || offsets(table, 0).await.last().map_or(0, |last| last + 1);
+    for (offset, key) in (end().await..).zip(keys) {
+        let change = (Some(key.into()), value_bytes.map(|bytes| vec![1; bytes].into()));
+        let batch = keyed::batch(vec![change], keyed::PAST_MS);
+        let attempt = async || {
+            let leader = table.nodes.connect_to_leader(TABLE, 0).await?;
+            producer::write(&leader, &keyed::partition(), batch.clone()).await
+        };
+        while attempt().await != Some(0) {
+            // Perhaps only the response was lost.
+            tokio::time::sleep(SETTLED).await;
+            if end().await > offset {
+                break;
+            }
+        }
+    }
+}
+
+/// Each update has about 1 kB.
+async fn update(table: &Keyed, count: usize) {
+    write_keys(table, std::iter::repeat_n("hot".to_owned(), count), Some(900)).await;
+}
+
+/// The numbers of cold and of other records, once the cleaner and retention have had their turns.
+async fn cold_and_other(table: &Keyed) -> (usize, usize) {
+    tokio::time::sleep(5 * SETTLED).await;
+    let all = offsets(table, 0).await;
+    let cold = all.partition_point(|offset| *offset < COLD_KEYS as i64);
+    (cold, all.len() - cold)
+}
+
+#[test]
+fn updates_are_spared_while_they_fit_under_retention_bytes_and_push_out_no_key() {
+    for (limit, fitting) in [("42000", 19), ("63000", 39), ("105000", 79)] {
+        block_on(async {
+            let world = cluster().await;
+            let table = cold_table(&world, &[("retention.bytes", limit)]).await;
+            update(&table, fitting).await;
+            assert_eq!(cold_and_other(&table).await, (COLD_KEYS, fitting), "{limit}");
+            for burst in [3, 3, 3, 10, 10, 300] {
+                update(&table, burst).await;
+                let (cold, hot) = cold_and_other(&table).await;
+                assert!(cold == COLD_KEYS && (fitting..2 * fitting).contains(&hot), "{limit}: {cold}, {hot}");
+            }
+        });
+    }
+}
+
+#[test]
+fn new_limits_wait_for_the_compaction_of_spared_records() {
+    block_on(async {
+        let world = cluster().await;
+        let table = cold_table(&world, &[]).await;
+        update(&table, 1200).await;
+        admin::configure(&world.nodes, None, &[("log.cleaner.backoff.ms", "30000")]).await;
+        settle().await;
+        let limits = [("retention.bytes", "42000"), ("segment.bytes", "1048576")];
+        admin::configure(&world.nodes, Some(TABLE), &limits).await;
+        assert_eq!(cold_and_other(&table).await, (COLD_KEYS, 1200));
+        tokio::time::sleep(90 * SETTLED).await;
+        let (cold, hot) = cold_and_other(&table).await;
+        assert!(cold == COLD_KEYS && hot < 40, "{cold}, {hot}");
+    });
+}
+
+#[test]
+fn spared_tombstones_take_effect_before_retention_deletes_a_key() {
+    block_on(async {
+        let world = cluster().await;
+        // Retention runs many times between two passes.
+        admin::configure(&world.nodes, None, &[("log.cleaner.backoff.ms", "20000")]).await;
+        let table = cold_table(&world, &[]).await;
+        let keys = || (0..12).map(|number| format!("passing-{number}"));
+        write_keys(&table, keys(), Some(8000)).await;
+        write_keys(&table, keys(), None).await;
+        tokio::time::sleep(30 * SETTLED).await;
+        admin::configure(&world.nodes, Some(TABLE), &[("retention.bytes", "63000")]).await;
+        tokio::time::sleep(200 * SETTLED).await;
+        assert_eq!(cold_and_other(&table).await.0, COLD_KEYS);
+    });
+}
+
+#[test]
+fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner() {
+    let (limit, young) = (("retention.bytes", "42000"), ("min.compaction.lag.ms", "3600000"));
+    for (rate, configs, written, most) in [
+        ("100000000", &[limit][..], 200, 66),
+        ("100000000", &[limit, young], 200, 44),
+        ("1", &[limit, ("segment.bytes", "1048576")], 1500, 1120),
+    ] {
+        block_on(async {
+            let world = cluster().await;
+            admin::configure(&world.nodes, None, &[("log.cleaner.io.max.bytes.per.second", rate)]).await;
+            let table = cold_table(&world, configs).await;
+            write_keys(&table, (0..written).map(|number| number.to_string()), Some(900)).await;
+            let (cold, other) = cold_and_other(&table).await;
+            assert!(cold == 0 && (39..=most).contains(&other), "{configs:?}: {cold}, {other}");
+        });
+    }
 }
 
 #[test]
