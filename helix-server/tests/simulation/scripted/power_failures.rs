@@ -94,6 +94,7 @@ fn the_election_of_an_only_replica_is_unclean_only_if_it_did_not_sync() {
             leader(&world).await;
             let unclean = world.witness.seen().count(Path::UncleanRecovery);
             assert_eq!(unclean, u64::from(node_declines || topic_declines));
+            assert_eq!(world.witness.verdict(), None);
         });
     }
 }
