@@ -10,11 +10,6 @@ impl ServerConfig {
         (is_named || self.write_durability == WriteDurability::Fsync).then_some(self.write_durability)
     }
 
-    /// Whether an only replica doesn't sync either, unless its topic says so.
-    pub(crate) fn declines_syncs(&self) -> bool {
-        self.named_durability() == Some(WriteDurability::ReplicationOnly)
-    }
-
     /// The mode in which the node begins. A node without peers begins with `fsync`, so that it trusts its
     /// logs after a power failure. It leaves that mode once a partition needs no sync.
     pub(crate) fn initial_durability(&self) -> WriteDurability {

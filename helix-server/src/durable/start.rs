@@ -152,7 +152,6 @@ fn first_start(around: &StartContext) -> StartDecision {
         founding: Founding::Blank,
         file_system: around.file_system,
         disk_failed: false,
-        sole_voters_sync: true,
         mark: 0,
     };
     StartDecision { state, blank: true, writes_intact: true, suspect: None }

@@ -61,10 +61,6 @@ pub struct NodeState {
     /// one, and so recognise an older copy of the disk.
     #[serde(skip)]
     pub mark: u64,
-    /// Whether each sole voter has synced all that it has acknowledged, also in the runs that left groups
-    /// suspect. It ends the file, so a release that doesn't keep it drops it.
-    #[serde(skip)]
-    pub sole_voters_sync: bool,
 }
 
 /// Fields that follow the state in the file. Older versions ignore them.
@@ -118,8 +114,7 @@ impl NodeState {
             true => (SINGLE_DIRECTORY_VERSION, body),
             false => (VERSION, body.and_then(|body| postcard::to_extend(directories, body))),
         };
-        let mut body = body.expect("numbers, texts and lists always encode");
-        body.extend(self.sole_voters_sync.then_some(1_u8));
+        let body = body.expect("numbers, texts and lists always encode");
         let length = u32::try_from(body.len()).expect("a list of groups fits into 4 GiB");
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&MAGIC);
@@ -160,13 +155,12 @@ impl NodeState {
         let (state, rest) = postcard::take_from_bytes::<Self>(body).map_err(malformed)?;
         let (Addition { file_system, disk_failed }, rest) = addition(rest).map_err(malformed)?;
         let (SecondAddition { mark }, rest) = addition(rest).map_err(malformed)?;
-        let (_keeps_inventory, rest) = addition::<bool>(rest).map_err(malformed)?;
-        let (directories, rest) = match version {
-            VERSION => postcard::take_from_bytes(rest).map_err(malformed)?,
-            _ => (Directories::default(), rest),
+        let (_, directories): (bool, _) = if version == VERSION {
+            postcard::from_bytes(rest).map_err(malformed)?
+        } else {
+            Default::default()
         };
-        let sole_voters_sync = rest.first() == Some(&1);
-        Ok((Self { file_system, disk_failed, mark, sole_voters_sync, ..state }, directories))
+        Ok((Self { file_system, disk_failed, mark, ..state }, directories))
     }
 }
 
@@ -213,7 +207,6 @@ pub(super) mod tests {
             founding: Founding::Founded(founded),
             file_system: Some(FILE_SYSTEM),
             disk_failed: false,
-            sole_voters_sync: false,
             mark: 5,
         }
     }

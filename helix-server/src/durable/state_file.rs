@@ -188,27 +188,6 @@ impl StateFile {
         &self.directories
     }
 
-    /// Records whether sole voters sync from now on. That says nothing of data from earlier runs, so it begins
-    /// to count only once `sync_wal` has synced that, and no log is in doubt.
-    pub(crate) fn settle_sole_voters<E: std::error::Error + 'static>(
-        &mut self,
-        they_sync: bool,
-        sync_wal: impl FnOnce() -> Result<(), E>,
-    ) -> Result<(), SyncedChangeError<E>> {
-        let has_doubt = !self.state.recovering.is_nothing()
-            || self.directories.secondary.values().any(|it| it.has_failed);
-        if they_sync && (self.state.sole_voters_sync || has_doubt) {
-            return Ok(());
-        }
-        if they_sync {
-            sync_wal().map_err(SyncedChangeError::Sync)?;
-        }
-        Ok(self.change(|state| {
-            state.sole_voters_sync = they_sync;
-            Ok(())
-        })?)
-    }
-
     pub(crate) fn record_directories(&mut self, changes: &[DirChange]) -> Result<(), WriteStateError> {
         let emptied = changes.iter().filter_map(|change| match change {
             DirChange::Emptied(group, _) if !helix_raft::planted("emptied-is-sound") => Some(*group),
@@ -303,7 +282,7 @@ impl StateFile {
         self.change(|state| {
             state.recovering.apply(updates);
             if relaxed {
-                (state.written_in, state.sole_voters_sync) = (WriteMode::ReplicationOnly, false);
+                state.written_in = WriteMode::ReplicationOnly;
             }
             Ok(())
         })?;
@@ -531,29 +510,6 @@ mod tests {
                 assert!(!succeeded || !after.decision().blank);
             },
         );
-    }
-
-    #[test]
-    fn sole_voters_count_as_synced_only_if_they_were_at_the_crash() {
-        let no_error = || Ok::<_, Infallible>(());
-        let begin = |disk: &FaultyDisk, boot, they_sync| {
-            let mut state =
-                start_on(disk, boot).unwrap().begin_writing(WriteMode::ReplicationOnly, no_error).unwrap();
-            state.settle_sole_voters(they_sync, no_error).unwrap();
-            state
-        };
-        for synced_before in [true, false] {
-            let disk = FaultyDisk::new(0);
-            drop(begin(&disk, 1, synced_before));
-            let mut state = begin(power_loss(&disk), 2, true);
-            assert_eq!(state.state().sole_voters_sync, synced_before);
-            state.record(&mut vec![SuspectLogUpdate::Hosted([].into())]).unwrap();
-            state.stop_cleanly(no_error).unwrap();
-            let mut state = begin(power_loss(&disk), 3, true);
-            assert!(state.state().sole_voters_sync, "no log is in doubt any more");
-            state.record(&mut vec![SuspectLogUpdate::Relaxed { recorded: Box::new(|| ()) }]).unwrap();
-            assert!(!begin(power_loss(&disk), 4, true).state().sole_voters_sync);
-        }
     }
 
     #[test]

@@ -158,7 +158,6 @@ pub(super) fn start(
         applied: applied.clone(),
         recovering: Arc::clone(&recovering),
         damaged: damaged.clone(),
-        sole_voters_synced: state.sole_voters_sync,
         findings: suspect_log_updates.clone(),
         unusable: disk.logs.unusable.clone(),
         repairs: repairs.clone(),

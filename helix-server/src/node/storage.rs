@@ -127,9 +127,8 @@ pub(super) fn open(parts: &Parts) -> Result<Storage, OpenStorageError> {
     let opened = open_wals(parts, &primary, inventory, &mut others, &mut starting)?;
     adopted_dirs::list(&others, &opened, &mut starting).map_err(StartError::from)?;
     let unconfirmed = Unconfirmed::among(&others, starting.decision().state.replica);
-    let sync_wals = || opened.iter().try_for_each(|(dir, _)| dir.wal.sync_now());
-    let mut state = starting.begin_writing(mode, sync_wals)?;
-    state.settle_sole_voters(!parts.config.declines_syncs(), sync_wals)?;
+    let mut state =
+        starting.begin_writing(mode, || opened.iter().try_for_each(|(dir, _)| dir.wal.sync_now()))?;
     let (mut logs, mut open) = (Logs::default(), Vec::new());
     for (number, (dir, recovered)) in opened.into_iter().enumerate() {
         let dir = LogDir { number, ..dir };

@@ -38,23 +38,18 @@ impl Shard {
         let Some(replica) = self.replicas.get_mut(group) else { return };
         let Some(config) = replica.partition().map(|partition| partition.view().config()) else { return };
         replica.unsynced.limits = config.flush;
-        let of_node = self.context.config.started().named_durability();
-        let named = config.write_durability.or(of_node);
+        let named = config.write_durability.or(self.context.config.started().named_durability());
+        self.raft.set_sole_voter_syncs(group, named.is_none() && !planted("only-replica-unsynced"));
         let required = match named {
             // A node that has begun with syncs has no reason to give them up.
             None if is_only_replica => self.context.required,
             Some(WriteDurability::Fsync) => Durability::Synced,
             Some(WriteDurability::ReplicationOnly) | None => Durability::PageCache,
         };
-        // The state file must know before the node, or a sole voter, acknowledges unsynced data.
-        let is_recorded =
-            self.relaxation == Relaxation::Recorded || of_node == Some(WriteDurability::ReplicationOnly);
-        let relaxes = required == Durability::PageCache
-            && (self.context.required == Durability::Synced || named.is_some());
-        let must_wait = relaxes && !is_recorded;
-        self.raft
-            .set_sole_voter_syncs(group, (named.is_none() || must_wait) && !planted("only-replica-unsynced"));
-        if must_wait {
+        let relaxed = self.context.required == Durability::PageCache
+            || required == Durability::Synced
+            || self.relaxation == Relaxation::Recorded;
+        if !relaxed {
             return self.request_relaxation();
         }
         if let Some(replica) = self.replicas.get_mut(group) {

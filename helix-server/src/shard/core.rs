@@ -100,8 +100,6 @@ pub(crate) struct ShardContext {
     pub(crate) recovering: Arc<crate::durable::suspect::Recovering>,
     /// Recovering groups whose local log may lack synced entries too.
     pub(crate) damaged: crate::durable::suspect::Recovering,
-    /// Whether sole voters had synced all that they acknowledged before this start.
-    pub(crate) sole_voters_synced: bool,
     /// Records in the node's state file which logs are suspect, and which are verified again.
     pub(crate) findings: mpsc::UnboundedSender<SuspectLogUpdate>,
     /// Groups whose log in the WAL is unusable.

@@ -48,10 +48,6 @@ impl Shard {
 
     /// A replica has won an election that doesn't prove that it has every committed entry.
     pub(super) fn on_unclean_recovery(&mut self, group: GroupId) {
-        // The log may have turned out to be corrupt since it was read.
-        if self.replicas.record(group).has_synced_alone && self.is_whole_if_alone(group) {
-            return;
-        }
         warn!(%group, "unclean recovery: too few replicas were sound after machine crashes or lost disks; the one with the longest log leads");
         self.context.metrics.unclean_election();
         if let Some((partition, status)) = self.replicas.partition(group).zip(self.raft.status(group)) {

@@ -140,13 +140,7 @@ impl Shard {
         };
         let members = newest_membership(options);
         let is_sole_voter = members.is_sole_voter(self.context.me) && members.lone_voter().is_none();
-        let has_synced_alone = is_sole_voter && self.is_whole_if_alone(group);
-        if options.recovering && !has_synced_alone {
-            warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
-        }
-        let record = self.replicas.record_mut(group);
-        (record.is_sole_voter, record.has_synced_alone) =
-            (is_sole_voter, options.recovering && has_synced_alone);
+        self.replicas.record_mut(group).is_sole_voter = is_sole_voter;
         let may_be_lost = recovered.is_none() && self.may_have_lost_log(group, prepared.options.hard_state);
         match damaged {
             Ok(None) if may_be_lost => self.open_without_log(group, prepared),
@@ -196,11 +190,6 @@ impl Shard {
         is_suspect || record.reopens_recovering
     }
 
-    /// Whether a crash can have taken nothing that this replica has acknowledged as the only voter.
-    pub(super) fn is_whole_if_alone(&self, group: GroupId) -> bool {
-        self.context.sole_voters_synced && !self.context.damaged.contains(group)
-    }
-
     /// Returns a replica as of its checkpoint, and the last entry that the checkpoint includes.
     fn restore(
         &self,
@@ -216,6 +205,9 @@ impl Shard {
         let mut options = GroupOptions::new(membership, self.required_of(group));
         options.hard_state = self.hard_state(group)?;
         options.recovering = self.is_recovering(group) && !planted("recovering-votes");
+        if options.recovering {
+            warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
+        }
         let track = OffsetTrack::new(resume.applied, resume.next_offset);
         Ok((Prepared { options, track, machine }, resume.applied))
     }

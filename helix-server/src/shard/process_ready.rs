@@ -104,7 +104,6 @@ impl Shard {
             self.on_unclean_recovery(group);
         }
         if ready.verified {
-            self.replicas.record_mut(group).has_synced_alone = false;
             self.assume_founders(group);
             self.context.env.show(group, &Event::Verified);
             if self.context.findings.send(SuspectLogUpdate::Verified(group)).is_err() {

@@ -13,7 +13,6 @@ use crate::entry::{Command, OffsetTrack};
 use crate::partition::epochs::EpochNumbering;
 
 /// A replica's record. It lasts from the first assignment until the topic is deleted.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct ReplicaRecord {
     pub(super) assignment: Assignment,
     /// The last term and vote that were handed to the votes file. `None` until this process has opened or
@@ -28,8 +27,6 @@ pub(super) struct ReplicaRecord {
     pub(super) is_sole_voter: bool,
     /// Whether the log was suspect when the replica was closed, or has become so since.
     pub(super) reopens_recovering: bool,
-    /// Whether the replica is recovering, but was the only voter and has synced all that it acknowledged.
-    pub(super) has_synced_alone: bool,
 }
 
 /// What the metadata says about a replica.
@@ -80,7 +77,6 @@ impl ReplicaRecord {
             is_being_saved: false,
             is_sole_voter: false,
             reopens_recovering: false,
-            has_synced_alone: false,
         }
     }
 

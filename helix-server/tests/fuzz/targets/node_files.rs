@@ -343,7 +343,6 @@ fn example_state() -> NodeState {
         founding: Founding::Blank,
         file_system: Some(MountedFileSystem { instance: 19_800, errors: 2 }),
         disk_failed: false,
-        sole_voters_sync: false,
         mark: 3,
     }
 }
