@@ -89,7 +89,7 @@ async fn end(
     }
     let marker = Marker {
         producer,
-        coordinator_epoch: wanted.coordinator_epoch,
+        coordinator_epoch: Marker::NO_COORDINATOR,
         is_commit: wanted.transaction_result,
         number: Marker::BY_OPERATOR,
         first_offset: Some(open.first_offset),

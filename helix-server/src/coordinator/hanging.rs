@@ -130,7 +130,7 @@ fn open_in(view: &PartitionView) -> Vec<Suspect> {
         let overdue = Overdue {
             group: view.group,
             producer: Producer { id: *id, epoch: open.epoch },
-            last_ended: standing.ended.map_or(0, |ended| ended.number),
+            last_ended: standing.last_ended().unwrap_or(0),
             age: Duration::ZERO,
         };
         let is_inherited = led_from.is_none_or(|offset| open.first_offset < offset);
@@ -152,7 +152,7 @@ async fn end(groups: &GroupCoordinators, suspect: &Suspect, is_commit: bool) {
     }
     let marker = Marker {
         producer,
-        coordinator_epoch: -1,
+        coordinator_epoch: Marker::NO_COORDINATOR,
         is_commit,
         number: Marker::BY_OPERATOR,
         first_offset: Some(start_offset),

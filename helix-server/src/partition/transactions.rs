@@ -89,6 +89,11 @@ impl ProducerTransactions {
         self.ended.is_some_and(|ended| number <= ended.number)
     }
 
+    /// The number of the transaction that the last marker has ended. The marker of a hanging one has none.
+    pub(crate) fn last_ended(&self) -> Option<u64> {
+        self.ended.filter(|it| it.coordinator_epoch != Marker::NO_COORDINATOR).map(|it| it.number)
+    }
+
     fn is_idle_for(&self, limit_ms: i64, now_ms: i64) -> bool {
         self.open.is_none() && now_ms.saturating_sub(self.since_ms) > limit_ms
     }

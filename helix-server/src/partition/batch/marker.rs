@@ -44,6 +44,8 @@ pub struct Marker {
 impl Marker {
     /// The number with which an operator aborts the hanging transaction that begins at `first_offset`.
     pub const BY_OPERATOR: u64 = 0;
+    /// The coordinator epoch of a marker that ends a hanging transaction.
+    pub const NO_COORDINATOR: i32 = -1;
 
     /// The marker as a batch.
     pub fn batch(&self, timestamp_ms: i64) -> ValidBatch {

@@ -393,3 +393,19 @@ fn a_transaction_that_was_open_at_a_forced_takeover_takes_no_more_records() {
         [leader.marker(NEXT_A, 2, false), leader.record(NEXT_A, 0, Some(3)), leader.record(NEXT_A, 1, None)];
     assert_eq!(leader.offsets(next), [Ok(3), Ok(4), Ok(5)]);
 }
+
+/// Otherwise the decision for the hanging transaction would count for the next one too.
+#[test]
+fn the_marker_of_a_hanging_transaction_leaves_the_last_number_unknown() {
+    let marker = |number, coordinator_epoch| Marker {
+        producer: Producer { id: 7, epoch: 0 },
+        coordinator_epoch,
+        is_commit: true,
+        number,
+        first_offset: None,
+    };
+    let usual = ProducerTransactions::default().after(&marker(10, 3), 1);
+    let healed = usual.after(&marker(Marker::BY_OPERATOR, Marker::NO_COORDINATOR), 2);
+    let next = healed.after(&marker(12, 3), 3);
+    assert_eq!([usual, healed, next].map(|it| it.last_ended()), [Some(10), None, Some(12)]);
+}
