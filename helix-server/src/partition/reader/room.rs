@@ -57,13 +57,15 @@ impl<'a> Room<'a> {
         Ok(is_compacted.then(|| self.limit_bytes.saturating_sub(young_bytes)))
     }
 
-    /// What retention leaves in all, even if the cleaner is stuck. No pass has spared more than the addition.
+    /// What retention leaves in all, even if the cleaner is stuck.
     pub(super) fn most_bytes(self) -> Result<u64, ReadError> {
         if self.young_bytes()? > self.limit_bytes {
             return Ok(self.limit_bytes);
         }
-        let segment_bytes = self.view.config().segment_bytes as u64;
-        Ok(self.limit_bytes.saturating_add(segment_bytes.max(self.view.compaction_status().spared_bytes)))
+        let spared_bytes =
+            (self.view.config().segment_bytes as u64).max(self.view.compaction_status().spared_bytes);
+        // A pass begins only after a share of the limit has arrived, and more arrives while it runs.
+        Ok(self.limit_bytes.saturating_add(spared_bytes).saturating_add(2 * (self.limit_bytes / LIMIT_PARTS)))
     }
 
     fn faces_first_deletion(self) -> bool {

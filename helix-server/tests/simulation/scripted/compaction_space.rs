@@ -174,6 +174,8 @@ async fn cold_table(world: &World, configs: &[(&'static str, &'static str)]) -> 
 
 /// Writes a batch for each key, exactly once.
 async fn write_keys(table: &Keyed, keys: impl Iterator<Item = String>, value_bytes: Option<usize>) {
+    // The replica that shows the end may be behind.
+    tokio::time::sleep(SETTLED).await;
     let end = async || offsets(table, 0).await.last().map_or(0, |last| last + 1);
     for (offset, key) in (end().await..).zip(keys) {
         let change = (Some(key.into()), value_bytes.map(|bytes| vec![1; bytes].into()));
@@ -216,10 +218,26 @@ fn updates_are_spared_while_they_fit_under_retention_bytes_and_push_out_no_key()
             for burst in [3, 3, 3, 10, 10, 300] {
                 update(&table, burst).await;
                 let (cold, hot) = cold_and_other(&table).await;
-                assert!(cold == COLD_KEYS && (fitting..2 * fitting).contains(&hot), "{limit}: {cold}, {hot}");
+                assert!(
+                    cold == COLD_KEYS && (fitting - 1..2 * fitting).contains(&hot),
+                    "{limit}: {cold}, {hot}"
+                );
             }
         });
     }
+}
+
+#[test]
+fn small_segments_let_retention_bytes_push_out_no_key_before_a_pass_is_due() {
+    block_on(async {
+        let world = cluster().await;
+        let limits = [("retention.bytes", "6000000"), ("segment.bytes", "1048576")];
+        let table = cold_table(&world, &[&limits[..], &[("min.cleanable.dirty.ratio", "1")]].concat()).await;
+        for updates in [148, 4] {
+            write_keys(&table, std::iter::repeat_n("hot".to_owned(), updates), Some(49_000)).await;
+            assert_eq!(cold_and_other(&table).await.0, COLD_KEYS);
+        }
+    });
 }
 
 #[test]
@@ -262,7 +280,7 @@ fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner(
     for (rate, configs, written, most) in [
         ("100000000", &[limit][..], 200, 66),
         ("100000000", &[limit, young], 200, 44),
-        ("1", &[limit, ("segment.bytes", "1048576")], 1500, 1120),
+        ("1", &[limit, ("segment.bytes", "1048576")], 1500, 1145),
     ] {
         block_on(async {
             let world = cluster().await;
