@@ -50,7 +50,7 @@ names. An empty variable counts as missing, so use the file or `--set` for an em
 | a listener with logins or client certificates | `listeners`, and for that listener its protocol or `ssl.client.auth` |
 | a listener with TLS | `listeners` |
 | HTTP with TLS | `helix.http.ssl.keystore.location=`, with an empty value |
-| a listener's `ssl.principal.mapping.rules`, or its own `ssl.truststore.location` | that property |
+| a listener's `ssl.principal.mapping.rules`, or its own truststore | that property |
 | `helix.console.enable=false` | `helix.console.enable` |
 | single sign-on, beside a listener without logins | `helix.console.oidc.client.id=`, with an empty value |
 | a list of those who may sign in to the console | `helix.console.oidc.allowed.groups=`, with an empty value |

@@ -26,6 +26,7 @@ pub(super) const ALLOWED_GROUPS: &str = "helix.console.oidc.allowed.groups";
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 pub(super) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 pub(super) const TRUSTSTORE: &str = "ssl.truststore.location";
+const INLINE_TRUSTSTORE: &str = "ssl.truststore.certificates";
 /// Each listener may have its own line for these.
 const OF_LISTENERS: [&str; 3] = [CLIENT_AUTH, MAPPING_RULES, TRUSTSTORE];
 
@@ -84,7 +85,10 @@ pub(super) fn watched(given: &[Given]) -> Vec<Given> {
         KEEPING.contains(&name)
             || GUARDING.contains(&name)
             || FALLBACKS.iter().any(|(_, fallback)| *fallback == name)
-            || OF_LISTENERS.iter().any(|end| name.to_ascii_lowercase().ends_with(end))
+            || OF_LISTENERS
+                .iter()
+                .chain([&INLINE_TRUSTSTORE])
+                .any(|end| name.to_ascii_lowercase().ends_with(end))
     };
     let counts = |line: &&Given| {
         is_watched(&line.name) && (ENDED_BY_EMPTY.contains(&&*line.name) || !line.value.trim().is_empty())
@@ -106,8 +110,13 @@ impl<'a> Lines<'a> {
     }
 
     pub(super) fn of_listener(config: &'a ServerConfig, listener: &ListenerConfig, property: &str) -> Self {
-        let name = format!("listener.name.{}.{property}", listener.name.to_ascii_lowercase());
-        Self::named(config, name, &[property])
+        let own = |property| format!("listener.name.{}.{property}", listener.name.to_ascii_lowercase());
+        match property {
+            TRUSTSTORE => {
+                Self::named(config, own(property), &[&own(INLINE_TRUSTSTORE), property, INLINE_TRUSTSTORE])
+            }
+            _ => Self::named(config, own(property), &[property]),
+        }
     }
 
     fn named(config: &'a ServerConfig, name: String, fallbacks: &[&str]) -> Self {
@@ -157,7 +166,12 @@ pub(super) fn text(line: &Given) -> String {
         Source::File => "file",
         Source::Set | Source::Flag => "flag",
     };
-    format!("{source} {}={}", line.name, line.value.trim().escape_debug())
+    let (name, value) = (&line.name, line.value.trim());
+    // Certificates are too long for the metadata.
+    match name.to_ascii_lowercase().ends_with(INLINE_TRUSTSTORE) {
+        true => format!("{source} {name}={:08x}", crc32c::crc32c(value.as_bytes())),
+        false => format!("{source} {name}={}", value.escape_debug()),
+    }
 }
 
 /// What the next start needs to know of this one's lines.

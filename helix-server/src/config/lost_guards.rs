@@ -224,6 +224,19 @@ mod tests {
     }
 
     #[test]
+    fn a_listener_keeps_its_truststore_in_any_form() {
+        let general = format!("{TLS} ssl.client.auth=required");
+        let inline = format!("{general} listener.name.ssl.ssl.truststore.certificates=own");
+        let cured = format!("{general} listener.name.ssl.ssl.truststore.location=t");
+        assert_eq!(refused(&inline, &general).len(), 1);
+        let renewed = inline.replace("=own", "=renewed");
+        for (before, now) in [(&inline, &inline), (&inline, &renewed), (&inline, &cured), (&cured, &general)]
+        {
+            assert_eq!(refused(before, now), [""; 0], "{now}");
+        }
+    }
+
+    #[test]
     fn a_line_that_another_listener_overrides_stays_named() {
         let both = "listeners=A://a:1,B://a:2 listener.security.protocol.map=A:SSL,B:SSL ssl.keystore.location=k \
                     ssl.client.auth=required ssl.truststore.location=t listener.name.a.ssl.truststore.location=own";

@@ -48,7 +48,13 @@ impl Restriction<'_> {
     pub(super) fn has_lost_its_line(&self, registered: &str) -> bool {
         let start = format!("{} ", self.lines.name);
         self.standing != Standing::Whole
-            && registered.lines().any(|it| it.starts_with(&start) && it != self.entry())
+            && registered.lines().any(|it| it.starts_with(&start) && !self.is_same_as(it))
+    }
+
+    /// Any line that names the same truststore will do.
+    fn is_same_as(&self, entry: &str) -> bool {
+        let has_same_path = entry.ends_with(&format!("{TRUSTSTORE}={}", self.open_value.escape_debug()));
+        has_same_path || entry == self.entry()
     }
 
     fn entry(&self) -> String {
@@ -80,8 +86,9 @@ fn of_listener<'a>(config: &'a ServerConfig, listener: &ListenerConfig) -> Vec<R
         let standing = if has_rules { Standing::Particular } else { Standing::Absent };
         all.push(restriction("named clients by its own rules", standing, MAPPING_RULES, "DEFAULT"));
     }
-    if tls.client_auth != ClientAuth::None && tls.inline.trust_store.is_none() {
-        let path = tls.trust_store.iter().map(|it| it.display().to_string()).collect::<String>();
+    if tls.client_auth != ClientAuth::None {
+        let path = tls.trust_store.as_ref().filter(|_| tls.inline.trust_store.is_none());
+        let path = path.map_or_else(|| "FILE".to_owned(), |it| it.display().to_string());
         all.push(restriction("had another truststore", Standing::Particular, TRUSTSTORE, &path));
     }
     all
