@@ -76,6 +76,20 @@ impl ClusterLink {
         self.peers.as_ref()?.clocks().heard_by(disk, time)
     }
 
+    /// Ends with the next new connection for calls to or from a node. The earlier one may have lost messages.
+    pub(crate) fn call_lane_renewal(&self, node: NodeId) -> impl Future<Output = ()> + use<> {
+        let mut counts = self.peers.as_ref().and_then(|peers| peers.bulk_connections(node));
+        async move {
+            let is_renewed = match &mut counts {
+                Some(counts) => counts.changed().await.is_ok(),
+                None => false,
+            };
+            if !is_renewed {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     /// The longest time without a heartbeat of a node that has ended within this time, or still lasts.
     pub(crate) fn longest_silence(&self, node: NodeId, within: Duration) -> Duration {
         let known = self.peers.as_ref().zip(self.replica_on(node));

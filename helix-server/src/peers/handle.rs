@@ -33,6 +33,7 @@ use crate::entry::Command;
 use crate::env::{Apart, Job};
 use crate::ids::{Incarnation, NodeId, ReplicaId};
 use crate::levels::Level;
+use crate::watch;
 
 /// The running connections to the other nodes.
 pub struct PeersHandle {
@@ -159,6 +160,11 @@ impl PeersHandle {
             return Err(NotSent::UnknownMessage);
         }
         self.send_frame(to, Lane::Bulk, codec::user_call::encode(message))
+    }
+
+    /// Changes with each new connection of the bulk lane, to or from this node.
+    pub(crate) fn bulk_connections(&self, node: NodeId) -> Option<watch::Receiver<()>> {
+        Some(self.context.roster.link_to(node)?.bulk_connections.subscribe())
     }
 
     fn send_frame(&self, to: NodeId, lane: Lane, frame: Result<Bytes, FrameError>) -> Result<(), NotSent> {

@@ -264,6 +264,7 @@ async fn receive(
     let Some(link) = context.roster.link_to(identity.node) else {
         return context.unregister(identity.node, (lane, number), id);
     };
+    link.note_connection(lane);
     let buffer_bytes = if lane == Lane::Control { CONTROL_BUFFER_BYTES } else { DATA_BUFFER_BYTES };
     let limit = match lane {
         Lane::Control => context.limits.max_control_frame_bytes,

@@ -73,6 +73,8 @@ pub(super) struct Link {
     pub(super) reassembly: [Mutex<Reassembly>; MAX_STREAMS],
     /// A frame counts once it begins to arrive.
     pub(super) received_bytes: AtomicU64,
+    /// Changes with each new connection of the bulk lane, in either direction.
+    pub(super) bulk_connections: watch::Sender<()>,
 }
 
 /// Names one connection of a link: its lane and its stream.
@@ -161,6 +163,13 @@ impl Link {
             choice: StreamChoice::new(streams),
             reassembly: std::array::from_fn(|_| Mutex::new(Reassembly::new())),
             received_bytes: AtomicU64::new(0),
+            bulk_connections: watch::Sender::new(()),
+        }
+    }
+
+    pub(super) fn note_connection(&self, lane: Lane) {
+        if lane == Lane::Bulk {
+            self.bulk_connections.send_replace(());
         }
     }
 
@@ -455,6 +464,7 @@ async fn keep_connected(
                 lane_link.queue.open();
                 *lane_link.connected.lock() = Some(Arc::new(connected));
                 lane_link.connections.fetch_add(1, Ordering::Relaxed);
+                link.note_connection(lane);
                 tracing::info!(node = %link.node, ?lane, incarnation = %identity.incarnation, "connected");
                 report_state(PeerState::Connected(identity));
                 if lane == Lane::Control {

@@ -63,10 +63,16 @@ impl Broker {
         let mut results = self.results_from(leader, &call).await.map(Vec::into_iter);
         for batch in call.batches {
             // Only the leader's append is a success.
-            batch.reply.send(match &mut results {
+            let mut result = match &mut results {
                 Ok(results) => results.next().unwrap_or(Err(AppendError::Timeout)),
                 Err(error) => Err(error.clone()),
-            });
+            };
+            if let Some(turn) = batch.reply.turn().filter(|_| result.is_ok())
+                && turn.follows_failure().await
+            {
+                result = Err(AppendError::Timeout);
+            }
+            batch.reply.send(result);
         }
     }
 
@@ -79,11 +85,12 @@ impl Broker {
         }
         let (body, sent) = (self.encode(leader, validity.as_ref(), &call.batches), Instant::now());
         let until = expired.max(sent + self.config().commit_timeout());
+        let renewal = self.parts.cluster.call_lane_renewal(node);
         let calling = self.parts.user_calls.send(node, UserCallPart::NodeRequest(node), body, until);
         let response = tokio::select! {
             biased;
             response = calling => response,
-            () = self.until_hopeless(node, &call.terms, expired) => return Err(AppendError::NotLeader),
+            () = self.until_hopeless(node, renewal, &call.terms, expired) => return Err(AppendError::NotLeader),
         };
         match response {
             Ok(response) => {
@@ -149,9 +156,16 @@ impl Broker {
         UNREAD_TIME + client.map_or(needed, |it| needed.min(it.timeout))
     }
 
-    /// Waits until the leader counts as lost, and a late call can do no harm.
-    async fn until_hopeless(&self, leader: NodeId, terms: &[(GroupId, Term)], expired: Instant) {
-        self.unless_lost(leader, std::future::pending::<()>()).await;
+    /// Waits until the leader counts as lost or a `renewal` may have lost the call, and until a late call can do
+    /// no harm.
+    async fn until_hopeless(
+        &self,
+        leader: NodeId,
+        renewal: impl Future<Output = ()>,
+        terms: &[(GroupId, Term)],
+        expired: Instant,
+    ) {
+        self.unless_lost(leader, renewal).await;
         let goes_on = |(group, term): &(GroupId, Term)| {
             self.leaders().get(*group).is_some_and(|it| it.term == *term && it.leader.is_some())
         };

@@ -43,8 +43,11 @@ pub(crate) enum Fate {
 #[derive(Debug, Default)]
 struct Lane {
     last: Option<u64>,
-    undecided: usize,
+    /// The numbers of the undecided batches, the oldest first.
+    undecided: Vec<u64>,
     has_failed: bool,
+    /// The number of the first batch that has failed after it had joined.
+    first_failed: Option<u64>,
     /// When the response with the failure was ready.
     reported: Option<Instant>,
 }
@@ -91,7 +94,9 @@ impl Line {
             return None;
         }
         let link = Link { number, after: lane.last };
-        *lane = Lane { last: Some(number), undecided: lane.undecided + 1, ..Lane::default() };
+        *lane =
+            Lane { last: Some(number), undecided: std::mem::take(&mut lane.undecided), ..Lane::default() };
+        lane.undecided.push(number);
         Some(Turn { line: Arc::clone(self), group, since, link })
     }
 
@@ -123,7 +128,7 @@ impl Line {
         let mut state = self.state.lock();
         let lane = state.lanes.get_mut(&group).filter(|it| it.has_failed)?;
         let reported = *lane.reported.get_or_insert_with(Instant::now);
-        (lane.undecided > 0).then(|| reported + HOLD_TIME)
+        (!lane.undecided.is_empty()).then(|| reported + HOLD_TIME)
     }
 }
 
@@ -142,23 +147,46 @@ impl Turn {
         self.line.state.lock().confirmed.min(self.since)
     }
 
+    /// Waits for the earlier batches, and tells whether one has failed. The leader may have appended it, and
+    /// only its response was lost. The producer repeats it, so it must repeat this one too.
+    pub(crate) async fn follows_failure(&self) -> bool {
+        loop {
+            let decided = self.line.decided.notified();
+            if let Some(has_failed) = self.has_earlier_failed() {
+                return has_failed && !planted("success-follows-lost-response");
+            }
+            decided.await;
+        }
+    }
+
+    /// `None` while an earlier batch is undecided.
+    fn has_earlier_failed(&self) -> Option<bool> {
+        let state = self.line.state.lock();
+        let Some(lane) = state.lanes.get(&self.group) else { return Some(false) };
+        let is_earlier = |number: &u64| *number < self.link.number;
+        (!lane.undecided.iter().any(is_earlier)).then(|| lane.first_failed.iter().any(is_earlier))
+    }
+
     pub(crate) fn end(self, fate: Fate) {
-        let state = &mut *self.line.state.lock();
+        let (state, number) = (&mut *self.line.state.lock(), self.link.number);
         let Some(lane) = state.lanes.get_mut(&self.group) else { return };
-        lane.undecided -= 1;
+        if let Some(at) = lane.undecided.iter().position(|it| *it == number) {
+            lane.undecided.remove(at);
+        }
         match fate {
             Fate::Appended => state.confirmed = state.confirmed.max(self.since),
-            Fate::Failed => lane.fail(),
+            Fate::Failed => {
+                lane.first_failed = Some(lane.first_failed.map_or(number, |it| it.min(number)));
+                lane.fail();
+            }
             Fate::Refused => {}
         }
-        match lane.undecided {
-            0 if lane.has_failed => {
-                lane.last = None;
-                self.line.decided.notify_waiters();
-            }
+        match lane.undecided.len() {
+            0 if lane.has_failed => lane.last = None,
             0 => drop(state.lanes.remove(&self.group)),
             _ => {}
         }
+        self.line.decided.notify_waiters();
     }
 }
 

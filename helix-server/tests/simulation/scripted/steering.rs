@@ -365,6 +365,28 @@ fn no_batch_without_a_sequence_overtakes_one_whose_call_is_lost() {
     });
 }
 
+/// The leader has appended both batches. The producer repeats the first, so the second must follow it again.
+#[test]
+fn no_success_follows_a_batch_whose_response_is_lost() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore::DEFAULTS).await;
+        let [follower, _] = followers(place);
+        let (node, leader) = (connect_in_rack(&world, follower), connect(&world, place));
+        let end = reader::list_offset(&leader, &partition(), -1).await;
+        world.network.slow_down(place, follower, 3 * MOMENT);
+        let first = send(&node, &plain(20)).await;
+        sleep(4 * MOMENT).await;
+        world.network.reset(follower, place);
+        world.network.heal();
+        sleep(SETTLED).await;
+        let second = send(&node, &plain(20)).await;
+        let results = tokio::time::timeout(5 * SETTLED, join_all([first, second].map(result))).await;
+        let results = results.expect("the follower gives the call up when it expires");
+        assert_eq!(reader::list_offset(&leader, &partition(), -1).await, end.map(|end| end + 2));
+        assert!(results.iter().all(|it| it.is_err_and(|error| error.is_retriable())), "{results:?}");
+    });
+}
+
 /// The producer was cut off from the follower too. Its request arrives before the end of its connection does.
 #[test]
 fn a_late_request_on_a_connection_from_before_a_cut_is_not_appended() {
