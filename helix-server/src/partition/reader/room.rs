@@ -4,7 +4,7 @@
 //! Retention deletes the oldest records, which are the only values of idle keys. So it doesn't count records
 //! that a pass may still remove, and passes keep the partition near its limit instead.
 
-use helix_wal::{ReadError, Wal};
+use helix_wal::{ReadError, SpaceClass, Wal};
 
 use super::limits::first_of_newest;
 use crate::entry::ToWal;
@@ -13,6 +13,8 @@ use crate::partition::view::PartitionView;
 
 /// A pass reads the whole partition, so it waits for an excess of this share of the limit.
 const LIMIT_PARTS: u64 = 4;
+/// With less disk space for producers, a pass may find no room for its cleaned segments.
+const PASS_BYTES: u64 = 128 << 20;
 
 /// A replica whose passes spare records, and that has a limit.
 #[derive(Clone, Copy)]
@@ -62,10 +64,13 @@ impl<'a> Room<'a> {
         if self.young_bytes()? > self.limit_bytes {
             return Ok(self.limit_bytes);
         }
-        let spared_bytes =
-            (self.view.config().segment_bytes as u64).max(self.view.compaction_status().spared_bytes);
         // A pass begins only after a share of the limit has arrived, and more arrives while it runs.
-        Ok(self.limit_bytes.saturating_add(spared_bytes).saturating_add(2 * (self.limit_bytes / LIMIT_PARTS)))
+        let usual_bytes = self.limit_bytes.saturating_add(2 * (self.limit_bytes / LIMIT_PARTS));
+        if self.wal.check_space(PASS_BYTES, SpaceClass::Normal).is_err() {
+            return Ok(usual_bytes);
+        }
+        let segment_bytes = self.view.config().segment_bytes as u64;
+        Ok(usual_bytes.saturating_add(segment_bytes.max(self.view.compaction_status().spared_bytes)))
     }
 
     fn faces_first_deletion(self) -> bool {

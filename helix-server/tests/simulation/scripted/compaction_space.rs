@@ -294,6 +294,21 @@ fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner(
 }
 
 #[test]
+fn retention_bytes_waits_for_no_pass_once_the_disk_is_nearly_full() {
+    block_on(async {
+        let mut world = cluster().await;
+        admin::configure(&world.nodes, None, &[("log.cleaner.io.max.bytes.per.second", "1")]).await;
+        let table = cold_table(&world, &[("retention.bytes", "42000")]).await;
+        update(&table, 200).await;
+        assert_eq!(cold_and_other(&table).await, (COLD_KEYS, 200));
+        world.machines.iter_mut().for_each(|machine| machine.fill_disk(64 << 20));
+        tokio::time::sleep(60 * SETTLED).await;
+        let (cold, hot) = cold_and_other(&table).await;
+        assert!(cold == 0 && (39..=66).contains(&hot), "{cold}, {hot}");
+    });
+}
+
+#[test]
 fn damage_that_nobody_reads_is_found_and_repaired() {
     block_on(async {
         let world = cluster().await;
