@@ -89,11 +89,11 @@ impl Broker {
         })
     }
 
-    /// Whether a follower has lately been silent for almost as long as it takes to give its calls up. Those
-    /// of 0.4.0 don't tell their age.
+    /// Whether a follower has lately been silent for as long as it takes to give its calls up. Those of 0.4.0
+    /// don't tell their age. A needless refusal would reorder the batches that their producers have queued.
     fn was_silent(&self, node: NodeId) -> bool {
         let timeout = self.config().election_timeout();
-        self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= self.long_silence()
+        self.parts.cluster.longest_silence(node, DISTRUST_ELECTION_TIMEOUTS * timeout) >= timeout
             && !planted("forwarded-at-any-age")
     }
 
