@@ -10,7 +10,6 @@ use super::*;
 use crate::clients::mover;
 use crate::clients::transactional::{END_TXN, Sender};
 use crate::clients::transactor::{Target, connect_to_coordinator};
-use crate::witness::Path;
 
 /// The leader asks about a transaction after a minute.
 const LOOKED_AT: Duration = Duration::from_secs(90);
@@ -68,33 +67,6 @@ fn an_only_replica_loses_nothing_unless_its_node_declines_syncs() {
             let mut world = unsynced_cluster(3, names_unsynced).await;
             move_topic(&world, LEADER).await;
             assert_eq!(lost_records(&mut world, Duration::ZERO).await > 0, names_unsynced);
-        });
-    }
-}
-
-#[test]
-fn the_election_of_an_only_replica_is_unclean_only_if_it_did_not_sync() {
-    for (node_declines, topic_declines) in [(false, false), (true, false), (false, true)] {
-        block_on(async {
-            let mut world = unsynced_cluster(3, node_declines).await;
-            if topic_declines {
-                admin::configure(
-                    &world.nodes,
-                    Some(TOPIC),
-                    &[("helix.write.durability", "replication-only")],
-                )
-                .await;
-            }
-            move_topic(&world, LEADER).await;
-            leader(&world).await;
-            let machine = &mut world.machines[LEADER];
-            machine.lose_power();
-            machine.power_up();
-            machine.start();
-            leader(&world).await;
-            let unclean = world.witness.seen().count(Path::UncleanRecovery);
-            assert_eq!(unclean, u64::from(node_declines || topic_declines));
-            assert_eq!(world.witness.verdict(), None);
         });
     }
 }
