@@ -233,8 +233,8 @@ fn small_segments_let_retention_bytes_push_out_no_key_before_a_pass_is_due() {
         let world = cluster().await;
         let limits = [("retention.bytes", "6000000"), ("segment.bytes", "1048576")];
         let table = cold_table(&world, &[&limits[..], &[("min.cleanable.dirty.ratio", "1")]].concat()).await;
-        for updates in [148, 4] {
-            write_keys(&table, std::iter::repeat_n("hot".to_owned(), updates), Some(49_000)).await;
+        for updates in [880, 40, 40, 40, 40] {
+            write_keys(&table, std::iter::repeat_n("hot".to_owned(), updates), Some(8000)).await;
             assert_eq!(cold_and_other(&table).await.0, COLD_KEYS);
         }
     });
