@@ -117,10 +117,12 @@ impl Producer {
 
     /// A batch that may be stored must be sent again as it was.
     fn next_batch<'a>(&self, partition: i32, records: &'a [Record]) -> &'a [Record] {
-        match self.in_doubt.get(&partition) {
-            Some(count) => &records[..*count],
-            None => first_batch(records, self.batch_bytes),
-        }
+        let mut bytes = 0;
+        let fitting = records.iter().take_while(|record| {
+            bytes += record.size();
+            bytes <= self.batch_bytes
+        });
+        &records[..self.in_doubt.get(&partition).copied().unwrap_or_else(|| fitting.count().max(1))]
     }
 
     fn request(&self, batches: &BTreeMap<i32, &[Record]>) -> ProduceRequest {
@@ -184,16 +186,6 @@ impl Producer {
         let what = format!("partition {} of {} refuses the records", partition.index, self.topic);
         ClientError::refused(&what, partition.error_code, explanation)
     }
-}
-
-/// The records that fit into a batch of this size; at least one.
-pub(crate) fn first_batch(records: &[Record], batch_bytes: usize) -> &[Record] {
-    let mut bytes = 0;
-    let fitting = records.iter().take_while(|record| {
-        bytes += record.size();
-        bytes <= batch_bytes
-    });
-    &records[..fitting.count().max(1)]
 }
 
 /// A user who may not see the topic's limit finds it when batches are refused.

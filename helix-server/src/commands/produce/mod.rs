@@ -103,7 +103,7 @@ impl ProduceArgs {
             let (first_line, last_line, count) = (first.offset, last.offset, records.len());
             let mut waiting = distribute(records, &partitions, batch_number);
             expiry
-                .check_size(&waiting, producer.batch_bytes(), &mut imported_bytes)
+                .check_size(&waiting, &mut imported_bytes)
                 .map_err(|reason| bad_line(BadLine { number: first_line, reason }, progress.records()))?;
             let outcome = producer.send(&mut cluster, &mut waiting).await;
             let missing: Vec<i64> = waiting.values().flatten().map(|record| record.offset).collect();

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use super::policy::{Policy, spelled};
 use crate::client::cluster::Cluster;
-use crate::client::producer::first_batch;
 use crate::config::StoredCompression;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 
 /// For a topic whose settings the user may not see. Hardly any topic keeps its records for less.
 const SHORT_RETENTION_MS: i64 = 3_600_000;
+/// Retention also counts the header and the padding of the log entry that has a batch.
+const ENTRY_BYTES: usize = 104;
 
 /// What a topic keeps.
 #[derive(Clone, Copy)]
@@ -66,18 +67,12 @@ impl Expiry {
     pub(in crate::commands) fn check_size(
         self,
         batch: &BTreeMap<i32, Vec<Record>>,
-        batch_bytes: usize,
         imported_bytes: &mut BTreeMap<i32, usize>,
     ) -> Result<(), String> {
         let Some(limit) = self.max_bytes else { return Ok(()) };
         for (partition, records) in batch {
             let bytes = imported_bytes.entry(*partition).or_default();
-            let mut rest = &records[..];
-            while !rest.is_empty() {
-                let sent = first_batch(rest, batch_bytes);
-                *bytes += encode(sent, Sequence::NONE, self.compression).len();
-                rest = &rest[sent.len()..];
-            }
+            *bytes += ENTRY_BYTES + encode(records, Sequence::NONE, self.compression).len();
             if *bytes as i64 > limit {
                 let fault = format!("the records are too many for partition {partition}");
                 return Err(refusal(&fault, "retention.bytes", limit));
@@ -114,21 +109,12 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_sent_in_several_batches_count_with_each_header() {
-        let one = encode(&[Record::default()], Sequence::NONE, StoredCompression::Uncompressed).len();
-        let expiry = Expiry { max_bytes: Some(2 * one as i64), ..Expiry::ALLOWED };
-        let records = [(0, vec![Record::default(); 3])].into();
-        let fits = |batch_bytes| expiry.check_size(&records, batch_bytes, &mut BTreeMap::new()).is_ok();
-        assert_eq!([1000, 1].map(fits), [true, false]);
-    }
-
-    #[test]
     fn the_batches_of_each_partition_add_up() {
         let batch = encode(&[Record::default()], Sequence::NONE, StoredCompression::Uncompressed);
-        let expiry = Expiry { max_bytes: Some(2 * batch.len() as i64), ..Expiry::ALLOWED };
+        let expiry = Expiry { max_bytes: Some(3 * (batch.len() + 96) as i64 - 1), ..Expiry::ALLOWED };
         let mut imported = BTreeMap::new();
         let verdicts = [0, 1, 0, 1, 0].map(|partition| {
-            expiry.check_size(&[(partition, vec![Record::default()])].into(), 1000, &mut imported).is_ok()
+            expiry.check_size(&[(partition, vec![Record::default()])].into(), &mut imported).is_ok()
         });
         assert_eq!(verdicts, [true, true, true, true, false]);
     }
