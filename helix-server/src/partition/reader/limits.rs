@@ -73,7 +73,7 @@ fn log_start_with(
                 }
                 None => first_of_newest_in_section(wal, view, section, beside_log(wal, view, bytes)?)?,
             });
-            if let Some(bytes) = room.map_or(Ok(None), Room::section_limit)? {
+            if let Some(bytes) = room.and_then(Room::section_limit) {
                 start = start.max(first_of_newest_in_section(wal, view, section, bytes)?);
             }
         }

@@ -9,12 +9,15 @@ use helix_wal::{ReadError, SpaceClass, Wal};
 use super::limits::first_of_newest;
 use crate::entry::ToWal;
 use crate::partition::clean_section::CleanSection;
+use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
 
 /// A pass reads the whole partition, so it waits for an excess of this share of the limit.
 const LIMIT_PARTS: u64 = 4;
-/// With less disk space for producers, a pass may find no room for its cleaned segments.
+/// With less disk space for producers, a pass that fails has probably found no room.
 const PASS_BYTES: u64 = 128 << 20;
+/// With less, the disk is about to refuse producers, who need room for a whole entry.
+const FULL_BYTES: u64 = 8 << 20;
 
 /// A replica whose passes spare records, and that has a limit.
 #[derive(Clone, Copy)]
@@ -23,7 +26,8 @@ pub(crate) struct Room<'a> {
     view: &'a PartitionView,
     section: &'a CleanSection,
     limit_bytes: u64,
-    allowed_end: i64,
+    /// No pass may take the records from here on, so they would be there without any sparing.
+    protected_start: i64,
 }
 
 impl<'a> Room<'a> {
@@ -31,11 +35,13 @@ impl<'a> Room<'a> {
     pub(crate) fn of(wal: &'a Wal, view: &'a PartitionView, section: &'a CleanSection) -> Option<Self> {
         let config = view.config();
         let limit_bytes = config.retention_bytes.try_into().ok()?;
-        // A new partition may pass its limit before the leader has allowed any compaction.
-        let allowed_end = view.compactable().map_or(0, |allowed| allowed.end);
+        let protected_start = match config.compaction.min_lag_ms {
+            0 => view.stable_end(),
+            _ => view.compactable().map_or(0, |allowed| allowed.end),
+        };
         let is_tiered = view.segments().last().is_some();
         let spares = config.is_compacted() && config.compaction.spares_newest && !is_tiered;
-        spares.then_some(Self { wal, view, section, limit_bytes, allowed_end })
+        spares.then_some(Self { wal, view, section, limit_bytes, protected_start })
     }
 
     /// The bytes that a pass may spare: those that fit beside the clean section, or a share of the limit.
@@ -48,29 +54,28 @@ impl<'a> Room<'a> {
     pub(crate) fn needs_pass(self) -> Result<bool, ReadError> {
         let coverable_bytes = self.log_bytes()?.saturating_sub(self.limit_bytes / LIMIT_PARTS);
         Ok(self.may_shrink()
-            || coverable_bytes > self.free_bytes() && coverable_bytes > self.young_bytes()?)
+            || coverable_bytes > self.free_bytes() && !self.are_protected(coverable_bytes)?)
     }
 
     /// The bytes that retention leaves to the clean section. `None` if it can't tell that before a pass.
-    pub(super) fn section_limit(self) -> Result<Option<u64>, ReadError> {
+    pub(super) fn section_limit(self) -> Option<u64> {
         // The repair of a log puts spared records into the clean section.
         let is_compacted = self.section.progress.clean_end() >= self.section.end && !self.may_shrink();
-        let young_bytes = self.young_bytes()?;
-        Ok(is_compacted.then(|| self.limit_bytes.saturating_sub(young_bytes)))
+        is_compacted.then_some(self.limit_bytes)
     }
 
     /// What retention leaves in all, even if the cleaner is stuck.
     pub(super) fn most_bytes(self) -> Result<u64, ReadError> {
-        if self.young_bytes()? > self.limit_bytes {
+        let lacks = |bytes| self.wal.check_space(bytes, SpaceClass::Normal).is_err();
+        let (has_failed, spared_bytes) = {
+            let status = self.view.compaction_status();
+            (matches!(status.activity, Activity::Failed(_)), status.spared_bytes)
+        };
+        if (has_failed && lacks(PASS_BYTES)) || self.are_protected(with_margin(self.limit_bytes, 0))? {
             return Ok(self.limit_bytes);
         }
-        // A pass begins only after a share of the limit has arrived, and more arrives while it runs.
-        let usual_bytes = self.limit_bytes.saturating_add(2 * (self.limit_bytes / LIMIT_PARTS));
-        if self.wal.check_space(PASS_BYTES, SpaceClass::Normal).is_err() {
-            return Ok(usual_bytes);
-        }
-        let segment_bytes = self.view.config().segment_bytes as u64;
-        Ok(usual_bytes.saturating_add(segment_bytes.max(self.view.compaction_status().spared_bytes)))
+        let spared_bytes = spared_bytes.max(self.view.config().segment_bytes as u64);
+        Ok(with_margin(self.limit_bytes, if lacks(FULL_BYTES) { 0 } else { spared_bytes }))
     }
 
     fn faces_first_deletion(self) -> bool {
@@ -86,20 +91,21 @@ impl<'a> Room<'a> {
         self.wal.log_bytes(self.view.group.to_wal())
     }
 
-    /// The bytes that `min.compaction.lag.ms` protects. They would be there without any sparing.
-    fn young_bytes(self) -> Result<u64, ReadError> {
-        if self.view.config().compaction.min_lag_ms == 0 {
-            return Ok(0);
-        }
-        // The index finds offsets by sizes, but no sizes by offsets.
-        let (mut young, mut too_many) = (0, self.log_bytes()? + 1);
-        while young + 1 < too_many {
-            let middle = young.midpoint(too_many);
-            match first_of_newest(self.wal, self.view.group, middle)? {
-                Some(offset) if offset >= self.allowed_end => young = middle,
-                _ => too_many = middle,
-            }
-        }
-        Ok(young)
+    /// Whether the minimum lag or an open transaction protects so many of the newest bytes.
+    fn are_protected(self, bytes: u64) -> Result<bool, ReadError> {
+        let first = first_of_newest(self.wal, self.view.group, bytes.max(1))?;
+        Ok(first.is_some_and(|offset| offset >= self.protected_start))
     }
+}
+
+/// A pass begins only after a share of the limit has arrived, and more arrives while it runs.
+const fn with_margin(limit_bytes: u64, spared_bytes: u64) -> u64 {
+    limit_bytes.saturating_add(2 * (limit_bytes / LIMIT_PARTS)).saturating_add(spared_bytes)
+}
+
+#[test]
+fn a_pass_is_due_before_retention_cuts_a_partition_with_small_segments() {
+    let limit_bytes = 8 << 30;
+    assert!(with_margin(limit_bytes, 1 << 20) > limit_bytes + limit_bytes / LIMIT_PARTS + (1 << 30));
+    assert_eq!(with_margin(u64::MAX, 1), u64::MAX);
 }

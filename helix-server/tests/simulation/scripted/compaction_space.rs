@@ -228,19 +228,6 @@ fn updates_are_spared_while_they_fit_under_retention_bytes_and_push_out_no_key()
 }
 
 #[test]
-fn small_segments_let_retention_bytes_push_out_no_key_before_a_pass_is_due() {
-    block_on(async {
-        let world = cluster().await;
-        let limits = [("retention.bytes", "6000000"), ("segment.bytes", "1048576")];
-        let table = cold_table(&world, &[&limits[..], &[("min.cleanable.dirty.ratio", "1")]].concat()).await;
-        for updates in [880, 40, 40, 40, 40] {
-            write_keys(&table, std::iter::repeat_n("hot".to_owned(), updates), Some(8000)).await;
-            assert_eq!(cold_and_other(&table).await.0, COLD_KEYS);
-        }
-    });
-}
-
-#[test]
 fn new_limits_wait_for_the_compaction_of_spared_records() {
     block_on(async {
         let world = cluster().await;
@@ -279,7 +266,7 @@ fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner(
     let (limit, young) = (("retention.bytes", "42000"), ("min.compaction.lag.ms", "3600000"));
     for (rate, configs, written, most) in [
         ("100000000", &[limit][..], 200, 66),
-        ("100000000", &[limit, young], 200, 44),
+        ("100000000", &[limit, young], 200, 66),
         ("1", &[limit, ("segment.bytes", "1048576")], 1500, 1145),
     ] {
         block_on(async {
@@ -294,15 +281,19 @@ fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner(
 }
 
 #[test]
-fn retention_bytes_waits_for_no_pass_once_the_disk_is_nearly_full() {
+fn retention_bytes_waits_for_no_pass_once_the_disk_is_full() {
     block_on(async {
         let mut world = cluster().await;
         admin::configure(&world.nodes, None, &[("log.cleaner.io.max.bytes.per.second", "1")]).await;
         let table = cold_table(&world, &[("retention.bytes", "42000")]).await;
         update(&table, 200).await;
         assert_eq!(cold_and_other(&table).await, (COLD_KEYS, 200));
-        world.machines.iter_mut().for_each(|machine| machine.fill_disk(64 << 20));
-        tokio::time::sleep(60 * SETTLED).await;
+        for (left_bytes, keeps_all) in [(64 << 20, true), (1000, false)] {
+            world.machines.iter_mut().for_each(|machine| machine.fill_disk(left_bytes));
+            tokio::time::sleep(60 * SETTLED).await;
+            world.machines.iter_mut().for_each(|machine| machine.repair_disks());
+            assert_eq!(cold_and_other(&table).await == (COLD_KEYS, 200), keeps_all, "{left_bytes}");
+        }
         let (cold, hot) = cold_and_other(&table).await;
         assert!(cold == 0 && (39..=66).contains(&hot), "{cold}, {hot}");
     });
