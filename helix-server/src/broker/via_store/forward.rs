@@ -156,8 +156,8 @@ impl Broker {
         UNREAD_TIME + client.map_or(needed, |it| needed.min(it.timeout))
     }
 
-    /// Waits until the leader counts as lost or a `renewal` may have lost the call, and until a late call can do
-    /// no harm.
+    /// Waits until the leader counts as lost or a `renewal` may have lost the call, and until a late call
+    /// can do no harm.
     async fn until_hopeless(
         &self,
         leader: NodeId,
