@@ -51,6 +51,8 @@ pub(crate) struct CompactionStatus {
     pub(crate) purged_start: i64,
     /// The leader has found that its permission fits this `min.compaction.lag.ms`.
     pub(crate) checked_lag_ms: i64,
+    /// Since when retention has found the disk full, and the `last_pass_ms` of all that time.
+    pub(crate) full_since: Option<(tokio::time::Instant, Option<i64>)>,
     pub(crate) due_since_ms: Option<i64>,
     pub(crate) last_pass_ms: Option<i64>,
     pub(crate) freed_bytes: u64,

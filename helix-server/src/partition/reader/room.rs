@@ -4,7 +4,10 @@
 //! Retention deletes the oldest records, which are the only values of idle keys. So it doesn't count records
 //! that a pass may still remove, and passes keep the partition near its limit instead.
 
+use std::time::Duration;
+
 use helix_wal::{ReadError, SpaceClass, Wal};
+use tokio::time::Instant;
 
 use super::limits::first_of_newest;
 use crate::entry::ToWal;
@@ -18,6 +21,8 @@ const LIMIT_PARTS: u64 = 4;
 const PASS_BYTES: u64 = 128 << 20;
 /// With less, the disk is about to refuse producers, who need room for a whole entry.
 const FULL_BYTES: u64 = 8 << 20;
+/// By default, a pass begins within half a minute, and waits as long for space.
+const PASS_PATIENCE: Duration = Duration::from_secs(90);
 
 /// A replica whose passes spare records, and that has a limit.
 #[derive(Clone, Copy)]
@@ -75,7 +80,19 @@ impl<'a> Room<'a> {
             return Ok(self.limit_bytes);
         }
         let spared_bytes = spared_bytes.max(self.view.config().segment_bytes as u64);
-        Ok(with_margin(self.limit_bytes, if lacks(FULL_BYTES) { 0 } else { spared_bytes }))
+        Ok(with_margin(
+            self.limit_bytes,
+            if self.gives_up_on_pass(lacks(FULL_BYTES)) { 0 } else { spared_bytes },
+        ))
+    }
+
+    /// A pass may empty a full disk without the loss of a key, unless the compacted records reach the limit.
+    fn gives_up_on_pass(self, is_full: bool) -> bool {
+        let mut status = self.view.compaction_status();
+        let (now, last_pass_ms) = (Instant::now(), status.last_pass_ms);
+        let since = status.full_since.filter(|(_, pass_ms)| *pass_ms == last_pass_ms).map_or(now, |it| it.0);
+        status.full_since = is_full.then_some((since, last_pass_ms));
+        is_full && (self.section.bytes() >= self.limit_bytes || now - since >= PASS_PATIENCE)
     }
 
     fn faces_first_deletion(self) -> bool {

@@ -281,16 +281,17 @@ fn retention_bytes_still_limits_a_large_table_young_records_and_a_stuck_cleaner(
 }
 
 #[test]
-fn retention_bytes_waits_for_no_pass_once_the_disk_is_full() {
+fn retention_bytes_gives_a_pass_a_limited_time_once_the_disk_is_full() {
     block_on(async {
         let mut world = cluster().await;
         admin::configure(&world.nodes, None, &[("log.cleaner.io.max.bytes.per.second", "1")]).await;
         let table = cold_table(&world, &[("retention.bytes", "42000")]).await;
         update(&table, 200).await;
         assert_eq!(cold_and_other(&table).await, (COLD_KEYS, 200));
-        for (left_bytes, keeps_all) in [(64 << 20, true), (1000, false)] {
+        for (left_bytes, seconds, keeps_all) in [(64 << 20, 120, true), (1000, 60, true), (1000, 120, false)]
+        {
             world.machines.iter_mut().for_each(|machine| machine.fill_disk(left_bytes));
-            tokio::time::sleep(60 * SETTLED).await;
+            tokio::time::sleep(seconds * SETTLED).await;
             world.machines.iter_mut().for_each(|machine| machine.repair_disks());
             assert_eq!(cold_and_other(&table).await == (COLD_KEYS, 200), keeps_all, "{left_bytes}");
         }
