@@ -40,7 +40,10 @@ pub(super) async fn handle(
             return reassign(broker, &request, Reason::Nodes).await;
         }
         Ok(None | Some(MoveAction::Resize)) => return reassign(broker, &request, Reason::Operator).await,
-        Ok(Some(MoveAction::Rebalance(wanted))) => broker.rebalance(&wanted).await,
+        Ok(Some(MoveAction::Rebalance(wanted))) => broker.rebalance(&wanted).await.map(Some),
+        Ok(Some(MoveAction::ReleaseHold)) => {
+            broker.release_hold().await.map(|()| None).map_err(|it| it.to_string())
+        }
         Err(_) => Err(
             "the action is too long, or this node does not know it: name fewer topics, or upgrade the node"
                 .to_owned(),
@@ -79,7 +82,16 @@ async fn reassign(
             topic.partitions.iter().map(|one| reassignment(&image, &cordons, &topic.name, one, may_resize));
         wanted.extend(parts.map(|part| part.map_err(&mut limited)));
     }
-    let submit = |valid| broker.reassign(reason, valid, Instant::now() + timeout);
+    let submit = async |valid: Vec<Reassignment>| {
+        // The metadata can't tell the new factor of `topics alter` from a move that the cluster has planned.
+        let factor =
+            |it: &Reassignment| Some(((it.topic_id, it.partition), it.replicas.as_ref()?.len() as u16));
+        let resized = valid.iter().filter(|_| reason != Reason::Operator).filter_map(factor);
+        match broker.limit_factors(&Vec::from_iter(resized)).await {
+            Ok(()) => broker.reassign(reason, valid, Instant::now() + timeout).await,
+            Err(error) => vec![Err(error); valid.len()],
+        }
+    };
     let mut outcomes = submit_valid(wanted, submit).await.into_iter();
     let mut answered = 0;
     let mut result = |partition: &ReassignablePartition| {

@@ -5,8 +5,10 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
 use super::configs::invalid_request;
 use super::errors::ApiError;
+use super::gaps;
 use super::mirrors::ByCopier;
 use crate::broker::Broker;
+use crate::broker::topics::Attached;
 use crate::config::topic::MIRROR;
 use crate::controller::attachments::{Attachment, Folder};
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC};
@@ -22,7 +24,7 @@ pub(super) fn of(
     topic: &CreatableTopic,
     by_copier: ByCopier,
     is_alone: bool,
-) -> Result<Option<Vec<Attachment>>, ApiError> {
+) -> Result<Option<Attached>, ApiError> {
     let Some(bytes) = topic.unknown_tagged_fields.get(&ATTACH_TAG) else { return Ok(None) };
     let malformed = || invalid_request("only `helix-server tier attach` gives a topic history");
     let by_copier = by_copier.map_err(|error| match error.code == DENIED.code() {
@@ -54,7 +56,9 @@ pub(super) fn of(
             "this cluster has written that history, and may be deleting it: attach it to another",
         ));
     }
-    is_valid.then_some(Some(history)).ok_or_else(malformed)
+    // A mirror gets its gaps with its promotion.
+    let losses = gaps::losses(broker, &topic.unknown_tagged_fields, history.len())?.filter(|_| !is_mirror);
+    is_valid.then_some(Some(Attached { history, losses })).ok_or_else(malformed)
 }
 
 /// Where the history of each partition lies in the store, for the audit log. `None` if there is none.

@@ -443,6 +443,11 @@ impl Administrative for AlterPartitionReassignmentsRequest {
         {
             log!(client, "rebalance begun", released = format!("[{}]", listed(wanted.release.iter())));
         }
+        if client.got(response.error_code)
+            && let Ok(Some(MoveAction::ReleaseHold)) = super::alter_partition_reassignments::action(self)
+        {
+            log!(client, "hold released", since = "the recovery of the metadata");
+        }
         for (topic, done) in self.topics.iter().zip(&response.responses) {
             let changed =
                 topic.partitions.iter().zip(&done.partitions).filter(|(_, done)| client.got(done.error_code));

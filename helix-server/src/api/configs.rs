@@ -13,7 +13,8 @@ use super::errors::ApiError;
 use super::schema_rules;
 use super::submit_valid::submit_valid;
 use super::{
-    access_settings, cordons, group_configs, history_deletion, lock_outs, logger_configs, mirrors, names,
+    access_settings, cordons, gaps, group_configs, history_deletion, lock_outs, logger_configs, mirrors,
+    names,
 };
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
@@ -27,7 +28,7 @@ use crate::controller::commands::{
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::{is_coordinated, own_configs};
 use crate::controller::later_commands::Command;
-use crate::ops::mirror_fields::{Tags, tag_value};
+use crate::ops::mirror_fields::{Tags, is_tagged, tag_value};
 
 /// Kafka's resource types.
 pub(super) const TOPIC: i8 = 2;
@@ -217,6 +218,12 @@ async fn check(
         history_deletion::check(broker, topic, &change).await?;
     }
     let command = MetadataCommand::AlterConfigs(change);
+    if let Subject::Topic(topic) = &subject
+        && is_tagged(resource.tags())
+        && let Some(losses) = gaps::losses(broker, resource.tags(), topic.partitions.len())?
+    {
+        return Ok(Command::PromoteAfterLoss(topic.topic_id, command, losses));
+    }
     let guarded = access_settings::guard_bans(context, command.clone())?;
     lock_outs::check_settings(context, &command).await.map(|()| guarded)
 }

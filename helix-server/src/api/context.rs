@@ -19,6 +19,7 @@ use crate::coordinator::share::service::Shares;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
 use crate::recovery::RecoveryPlans;
+use crate::recovery::readings::Sources;
 use crate::security::principal::Principal;
 use crate::security::stand_in::SaltSecret;
 use crate::security::users::UserDirectory;
@@ -41,6 +42,10 @@ pub struct Services {
 }
 
 impl Services {
+    pub(crate) fn readings(&self) -> Sources<'_> {
+        Sources { broker: &self.broker, groups: &self.groups }
+    }
+
     /// Adds an event of this node to its journal.
     pub(crate) fn note(&self, what: Happening) {
         let event = Event { at_ms: self.broker.env().unix_ms(), node: self.broker.node(), what };

@@ -48,8 +48,9 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let requested =
         request.topics.into_iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
     let (mut topics, mut resolved, mut names) = (Vec::new(), Vec::new(), HashSet::new());
-    let cordons = Cordons::of(&broker.image());
+    let (cordons, mut with_default) = (Cordons::of(&broker.image()), HashSet::new());
     for (topic, occurrence) in requested {
+        with_default.extend((topic.replication_factor == -1).then(|| topic.name.to_string()));
         resolved.push(match occurrence {
             Occurrence::Unique => attachments::of(broker, &topic, by_copier.clone(), is_alone)
                 .map(|found| history = found)
@@ -73,7 +74,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
         match history {
             _ if request.validate_only => validate(broker, topics),
             Some(history) => vec![broker.create_attached(topics.remove(0), history, timeout).await],
-            None => broker.create_topics(topics, timeout).await,
+            None => broker.create_topics(topics, |name| with_default.contains(name), timeout).await,
         }
     };
     let outcomes = submit_valid(resolved, create).await;

@@ -128,8 +128,15 @@ impl Topic {
             out.buffer.put_i64(start.map_or(-1, |it| it.offset));
             out.buffer.put_i32(start.map_or(0, |it| it.leader_epoch.max(0)));
             if let Some(ends) = ends {
-                let known = start.zip(self.group(image, *number).and_then(|it| ends.get(&it)));
-                out.buffer.put_i64(known.map_or(-1, |(it, end)| Backlog::lag(it.backlog, it.offset, *end)));
+                let lag = start.zip(self.group(image, *number)).and_then(|(it, group)| {
+                    Some(Backlog::lag(
+                        it.backlog,
+                        it.offset,
+                        *ends.get(&group)?,
+                        image.recoveries().losses_of(group),
+                    ))
+                });
+                out.buffer.put_i64(lag.unwrap_or(-1));
             }
             out.error(error.as_ref());
         });

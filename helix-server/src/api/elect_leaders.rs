@@ -182,7 +182,7 @@ fn unclean(broker: &Broker, partition: &PartitionImage) -> Result<(), ApiError> 
     Err(ApiError::new(
         ResponseError::EligibleLeadersNotAvailable,
         "Eligible topic partition leaders are not available. Only an operator can give up what the missing replicas hold: \
-        helix-server recover --force",
+        helix-server cluster recover",
     ))
 }
 

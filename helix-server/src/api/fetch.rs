@@ -50,6 +50,8 @@ const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 /// The most unknown or forbidden partitions in a session. Each is in every response, however small the
 /// request.
 pub(super) const MAX_UNKNOWN_IN_SESSION: usize = 1000;
+/// First version that kafka-go's reader doesn't use. It goes back to offset 1 after a response without records.
+const GAPS_VERSION: i16 = 11;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 
@@ -64,6 +66,8 @@ struct FetchOptions {
     /// The client id names a rack, so the client may take a follower for the leader.
     is_steered: bool,
     leader_hints: bool,
+    /// The client gets a gap that no record follows yet, and so reaches the end.
+    takes_gaps: bool,
     max_wait: Duration,
     min_bytes: usize,
     max_bytes: usize,
@@ -84,6 +88,7 @@ impl FetchOptions {
             rack: (!request.rack_id.is_empty()).then(|| request.rack_id.to_string()),
             is_steered: false,
             leader_hints: version >= LEADER_HINT_VERSION,
+            takes_gaps: version >= GAPS_VERSION,
             max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64),
             min_bytes,
             max_bytes: (request.max_bytes.max(0) as usize).min(config.fetch_max_bytes).min(window_bytes),
@@ -478,6 +483,9 @@ async fn read_all(
         };
         let is_remote = matches!(outcome, Ok(Found::Remote));
         let outcome = if is_remote { from_store(broker, one, limit, reach, &mut used) } else { outcome };
+        let reach_after_gap = if round.bytes > 0 && reach == Reach::AnyBatch { Reach::Log } else { reach };
+        let outcome =
+            past_gap(broker, one, outcome, limit.saturating_sub(used.bytes), options, reach_after_gap).await;
         if let Ok(view) = &one.view {
             partition.last_stable_offset = view.last_stable();
             partition.high_watermark = view.high_watermark();
@@ -488,7 +496,10 @@ async fn read_all(
                 partition.aborted = options.read_committed.then_some(aborted);
                 round.bytes += slice.bytes;
                 round.cut |= slice.cut;
-                round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
+                // kafkajs would ask for a gap at the end again at once.
+                if slice.lone_gap_end(one.requested.fetch_offset).is_none() {
+                    round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
+                }
                 partition.records = slice;
             }
             Ok(Found::Remote) => round.is_loading = true,
@@ -510,6 +521,32 @@ async fn read_all(
         round.partitions.push(partition);
     }
     round
+}
+
+/// Replaces a gap after a loss with the records that follow it. kafkajs and kafka-go get past no response that
+/// has only the gap.
+async fn past_gap(
+    broker: &Broker,
+    one: &PlannedPartition,
+    found: Result<Found, ResponseError>,
+    limit: usize,
+    options: &FetchOptions,
+    reach: Reach,
+) -> Result<Found, ResponseError> {
+    let (Ok(Found::Records(slice, _)), Ok(view)) = (&found, &one.view) else { return found };
+    let Some(fetch_offset) = slice.lone_gap_end(one.requested.fetch_offset) else { return found };
+    if fetch_offset >= if options.read_committed { view.last_stable() } else { view.high_watermark() } {
+        return if options.takes_gaps { found } else { Ok(Found::Records(Slice::default(), Vec::new())) };
+    }
+    let requested = RequestedPartition { fetch_offset, ..one.requested.clone() };
+    let after = PlannedPartition { requested, view: one.view.clone(), has_returned: true, ..*one };
+    let mut round = Box::pin(read_all(broker, &[after], limit, options, reach)).await;
+    let read = round.partitions.remove(0);
+    match ResponseError::try_from_code(read.error_code) {
+        Some(error) => Err(error),
+        None if round.is_loading => Ok(Found::Remote),
+        None => Ok(Found::Records(read.records, read.aborted.unwrap_or_default())),
+    }
 }
 
 /// Names the current leader to a client that was refused because this node does not lead or has another epoch.

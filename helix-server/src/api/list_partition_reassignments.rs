@@ -17,6 +17,7 @@ use super::rights::Rights;
 use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
 use crate::controller::moves::Move;
 use crate::ops::conditions::CONDITIONS_TAG;
+use crate::ops::losses::RECOVERIES_TAG;
 use crate::ops::move_report::{MOVES_TAG, WARNINGS_TAG};
 use crate::ops::recovery_plan::ADVICE_TAG;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
@@ -42,6 +43,10 @@ pub(super) async fn handle(
     if request.unknown_tagged_fields.contains_key(&ADVICE_TAG) {
         let advice = serde_json::to_vec(&context.services.recovery.recent(context.broker()).await.advice());
         response.unknown_tagged_fields.extend(advice.ok().map(|json| (ADVICE_TAG, json.into())));
+    }
+    if request.unknown_tagged_fields.contains_key(&RECOVERIES_TAG) {
+        let report = serde_json::to_vec(&context.broker().recovery_report());
+        response.unknown_tagged_fields.extend(report.ok().map(|json| (RECOVERIES_TAG, json.into())));
     }
     let image = context.broker().image();
     let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();

@@ -27,6 +27,7 @@ use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ops::conditions::STUCK_TAG;
+use crate::ops::losses::RECOVERIES_TAG;
 use crate::ops::mirror_fields::{is_tagged, tagged};
 
 /// First version with topic ids in the request (KIP-516).
@@ -94,6 +95,11 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     } else {
         out
     };
+    if request.unknown_tagged_fields.contains_key(&RECOVERIES_TAG) {
+        name_losses(&image, &mut topics);
+        out.unknown_tagged_fields
+            .extend(image.recoveries().is_holding().then(|| (RECOVERIES_TAG, Default::default())));
+    }
     if request.unknown_tagged_fields.contains_key(&STUCK_TAG) && broker.health().stalls().metadata {
         out.unknown_tagged_fields.insert(STUCK_TAG, Default::default());
     }
@@ -108,6 +114,18 @@ fn name_mirrors(image: &ClusterImage, topics: &mut [MetadataResponseTopic]) {
     for topic in topics {
         if let Some(source) = image.topic(topic.topic_id).and_then(|found| found.configs.get(MIRROR)) {
             topic.unknown_tagged_fields = tagged(source);
+        }
+    }
+}
+
+/// Tells a command which offsets recoveries have lost.
+fn name_losses(image: &ClusterImage, topics: &mut [MetadataResponseTopic]) {
+    for topic in topics {
+        let Some(found) = topic.name.as_ref().and_then(|name| image.topic_named(name)) else { continue };
+        for (out, partition) in topic.partitions.iter_mut().zip(&found.partitions) {
+            let losses = Some(image.recoveries().losses_of(partition.group)).filter(|it| !it.is_empty());
+            let json = losses.and_then(|it| serde_json::to_vec(it).ok());
+            out.unknown_tagged_fields.extend(json.map(|json| (RECOVERIES_TAG, json.into())));
         }
     }
 }
@@ -203,6 +221,8 @@ async fn create_missing(
         image.topic_named(name).is_none()
             && names::check(name).is_ok()
             && name.as_str() != names::METADATA_TOPIC
+            // The metadata may have lost the topic, whose settings were not the defaults.
+            && (!image.recoveries().is_holding() || [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&name.as_str()))
     };
     // The others stay unknown until the client asks again.
     let most = MAX_NEW_PARTITIONS.div_ceil(broker.partitions_or_default(-1).max(1) as usize);

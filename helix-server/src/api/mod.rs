@@ -63,6 +63,7 @@ mod fetch_history;
 mod fetch_plan;
 mod find_coordinator;
 mod forwarding;
+mod gaps;
 mod group_configs;
 mod heartbeat;
 mod history_deletion;

@@ -22,6 +22,7 @@ pub mod producer_ids;
 mod quotas;
 mod rack_traffic;
 mod rebalance;
+mod recoveries;
 pub(crate) mod replica_selector;
 pub(crate) mod returns;
 mod share_groups;
@@ -405,9 +406,12 @@ impl Broker {
             .sum()
     }
 
-    /// A partition replica of this node, unless it still waits for its history.
+    /// A partition replica of this node, unless it still waits for its history or its gap.
     pub(crate) fn partition(&self, group: GroupId) -> Option<Arc<PartitionView>> {
-        self.parts.partitions.get(group).filter(|view| !self.tier().awaits_history(view))
+        self.parts
+            .partitions
+            .get(group)
+            .filter(|view| !self.tier().awaits_history(view) && !self.awaits_gap(view))
     }
 
     /// The last batch of every producer that a partition on this node remembers.

@@ -72,6 +72,7 @@ impl Broker {
                 .map(|room| if image.is_cordoned(broker.node) { Room::flat(0) } else { *room }),
         });
         let (nodes, staying) = (nodes.collect(), image.staying_nodes().count());
+        let running = image.staying_nodes().filter(|node| disks.rooms.contains_key(node)).count();
         let mut facts =
             Facts { disks, nodes, partitions: Vec::new(), names: Vec::new(), places: HashMap::new() };
         for (topic_number, topic) in image.topics().enumerate() {
@@ -85,6 +86,7 @@ impl Broker {
                     topic: topic_number,
                     replicas: partition.target_nodes(),
                     wanted: wanted(partition.replicas.len()),
+                    regained: self.regained_factor(image, partition, running),
                     bytes: facts.disks.sizes.get(&group).copied().unwrap_or(0),
                     is_fixed: image.moves().of(group).is_some() || image.intents().by_hand.contains(&group),
                     is_healing: image.healed_of(partition).next().is_some(),

@@ -21,6 +21,7 @@ use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIO
 use crate::controller::later_commands::Command;
 use crate::ids::NodeId;
 use crate::levels::Level;
+use crate::ops::losses::Lost;
 
 /// How long an automatic creation may take before the client has to retry.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,6 +70,12 @@ fn is_too_late(outcomes: &[Result<CommandOutcome, SubmitError>], deadline: Insta
     !outcomes.is_empty() && Instant::now() >= deadline
 }
 
+/// The history of each partition of a new topic, and what may be lost after it.
+pub(crate) struct Attached {
+    pub(crate) history: Vec<Attachment>,
+    pub(crate) losses: Option<Vec<Lost>>,
+}
+
 impl Broker {
     /// What a new topic stores. The default is copied, so that a change of it weakens no existing topic.
     pub(crate) fn new_topic_configs(
@@ -86,10 +93,12 @@ impl Broker {
     }
 
     /// Creates topics concurrently, and waits for a limited time until their partitions have leaders. Returns
-    /// the outcomes in the order of the topics. Missing leaders are not an error.
+    /// the outcomes in the order of the topics. Missing leaders are not an error. `takes_default` tells whether
+    /// nobody has named a topic's replication factor.
     pub(crate) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
+        takes_default: impl Fn(&str) -> bool,
         timeout: Duration,
     ) -> Vec<Result<CommandOutcome, SubmitError>> {
         let deadline = Instant::now() + timeout;
@@ -112,9 +121,14 @@ impl Broker {
             }
             let choice =
                 self.count_chosen(part.iter().filter_map(|topic| topic.assignments.as_ref()).flatten());
-            let commands = part.into_iter().map(MetadataCommand::CreateTopic).zip(&unplaced);
-            let commands =
-                commands.map(|(command, unplaced)| self.creating(command, unplaced.is_none())).collect();
+            let command = |(topic, unplaced): (NewTopic, &Option<NewTopic>)| match unplaced.is_some()
+                && self.default_may_grow()
+                && takes_default(&topic.name)
+            {
+                true => Command::WithDefaultFactor(MetadataCommand::CreateTopic(topic)),
+                false => self.creating(MetadataCommand::CreateTopic(topic), unplaced.is_none()),
+            };
+            let commands = part.into_iter().zip(&unplaced).map(command).collect();
             let submitted = self.controller().submit_each(commands, deadline).await;
             drop(choice);
             for (unplaced, outcome) in unplaced.into_iter().zip(submitted) {
@@ -143,18 +157,27 @@ impl Broker {
         outcomes
     }
 
+    /// A cluster's default rises once it has three nodes.
+    fn default_may_grow(&self) -> bool {
+        self.cluster_size() < 3 && self.image().levels().helix() >= Level::RECOVERIES
+    }
+
     /// Creates a topic whose partitions continue after their history in the store.
     pub(crate) async fn create_attached(
         &self,
         mut topic: NewTopic,
-        history: Vec<Attachment>,
+        Attached { history, losses }: Attached,
         timeout: Duration,
     ) -> Result<CommandOutcome, SubmitError> {
         let deadline = Instant::now() + timeout;
         let racks = LeaderRacks::of(&topic.configs);
         topic.assignments =
             self.placer().await.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
-        self.controller().submit_any(Command::CreateAttached(topic, history), deadline).await
+        let command = match losses {
+            Some(losses) => Command::CreateAfterLoss(topic, history, losses),
+            None => Command::CreateAttached(topic, history),
+        };
+        self.controller().submit_any(command, deadline).await
     }
 
     /// The first node of a new cluster may serve clients a moment before the others have registered. Waits for
@@ -183,7 +206,8 @@ impl Broker {
                 configs: self.new_topic_configs(name, BTreeMap::new()),
             },
         };
-        self.create_topics(names.iter().map(topic).collect(), AUTO_CREATE_TIMEOUT).await
+        let takes_default = |name: &str| ![GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&name);
+        self.create_topics(names.iter().map(topic).collect(), takes_default, AUTO_CREATE_TIMEOUT).await
     }
 
     /// Adds partitions to topics concurrently. Returns the outcomes in the order of the topics.

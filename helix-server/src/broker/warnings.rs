@@ -26,6 +26,7 @@ impl Broker {
             let advice = "With the right DescribeConfigs on the cluster, you see which.".to_owned();
             all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
         }
+        all.extend(self.hold_warning(&image).into_iter().chain(self.lacked_replicas(&image)));
         all.extend(kept_values(&image, &settings, sees_configs));
         all.extend(self.stopped_cleaner(&image));
         all.extend(self.shared_address(&image));

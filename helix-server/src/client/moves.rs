@@ -15,6 +15,7 @@ use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
 use super::topics::{Partition, Topic};
 use crate::ops::conditions::{CONDITIONS_TAG, Finding};
+use crate::ops::losses::{RECOVERIES_TAG, RecoveryReport};
 use crate::ops::move_report::{
     MOVES_TAG, MoveAction, MoveReport, NodeAction, Rebalance, RebalancePlan, WARNINGS_TAG, Warning,
 };
@@ -50,6 +51,16 @@ impl Cluster {
     /// What to do about partitions without a leader. Likewise.
     pub(crate) async fn recovery_advice(&mut self) -> Result<Option<Vec<String>>, ClientError> {
         self.report(ADVICE_TAG).await
+    }
+
+    /// What recoveries have left behind. Likewise.
+    pub(crate) async fn recovery_report(&mut self) -> Result<Option<RecoveryReport>, ClientError> {
+        self.report(RECOVERIES_TAG).await
+    }
+
+    pub(crate) async fn release_hold(&mut self) -> Result<(), ClientError> {
+        let response = self.alter_reassignments(Vec::new(), &MoveAction::ReleaseHold).await?;
+        check_altered(response.error_code, response.error_message)
     }
 
     async fn report<T: DeserializeOwned>(&mut self, tag: i32) -> Result<Option<T>, ClientError> {

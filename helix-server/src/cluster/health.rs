@@ -142,6 +142,7 @@ pub(crate) struct Stalls {
 }
 
 pub(crate) struct Health {
+    pub(crate) service: super::given_up::Service,
     view: ArcSwap<HealthView>,
     stalls: watch::Sender<Stalls>,
     /// The longest wait for followers that the shards have noted since the last check.
@@ -157,7 +158,15 @@ impl Default for Health {
     fn default() -> Self {
         let (view, replication_wait_ms, lagging_partners, is_own_link_slow, is_stray) = Default::default();
         let stalls = watch::Sender::new(Stalls::default());
-        Self { view, stalls, replication_wait_ms, lagging_partners, is_own_link_slow, is_stray }
+        Self {
+            service: super::given_up::Service::default(),
+            view,
+            stalls,
+            replication_wait_ms,
+            lagging_partners,
+            is_own_link_slow,
+            is_stray,
+        }
     }
 }
 

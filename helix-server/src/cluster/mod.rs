@@ -1,6 +1,7 @@
 //! The other nodes: who they are, whether they are reachable, and how to send to them.
 
 pub(crate) mod call;
+pub(crate) mod given_up;
 pub(crate) mod health;
 pub(crate) mod leaders;
 mod liveness;
@@ -85,6 +86,11 @@ impl ClusterLink {
     /// The bytes of all kinds that this node has got from each other one.
     pub(crate) fn received_by_node(&self) -> Vec<(NodeId, u64)> {
         self.peers.as_ref().map_or_else(Vec::new, |peers| peers.received_by_node())
+    }
+
+    /// `None` without peers.
+    pub(crate) fn split(&self) -> Option<&crate::peers::split::Split> {
+        self.peers.as_ref().map(|peers| peers.split())
     }
 
     pub(crate) fn marks(&self) -> PeerMarks {

@@ -140,6 +140,7 @@ impl ConfigsArgs {
         retention::confirm(&mut cluster, *confirmation, &resource, &changes).await?;
         cluster.alter_configs(&resource, &changes).await?;
         warn_of_dead_letter_topic(&mut cluster, &changes).await;
+        retention::warn_of_hold(&mut cluster, &changes).await;
         let changes = changes.into_iter().map(|(name, value)| {
             let text = match value {
                 None => "not set now".to_owned(),

@@ -16,6 +16,7 @@ mod export;
 pub mod failure;
 #[doc(hidden)]
 pub mod fuzzed;
+mod gaps;
 mod groups;
 mod metrics;
 mod mirror;

@@ -5,8 +5,10 @@ use std::str::FromStr;
 use super::time::{self, FORMATS};
 use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
+use crate::client::losses::Losses;
 use crate::client::offsets::{EARLIEST, Isolation, LATEST, Offsets};
 use crate::client::topics::TopicPartition;
+use crate::ops::losses::before_end;
 use crate::ordered::CollectOrdered;
 
 /// A position in every partition of a topic.
@@ -59,6 +61,11 @@ impl Position {
             Self::Time(time_ms) => cluster.offsets_at(partitions, time_ms.max(0)).await?,
             _ => Offsets::new(),
         };
+        let losses = if matches!(self, Self::BeforeEnd(_)) {
+            cluster.losses(partitions).await?
+        } else {
+            Losses::default()
+        };
         let limit =
             |limits: &Offsets, partition: &TopicPartition| limits.get(partition).copied().unwrap_or_default();
         let offset = |partition: &TopicPartition| {
@@ -67,7 +74,7 @@ impl Position {
                 Self::Beginning => first,
                 Self::End => next,
                 Self::Offset(offset) => offset,
-                Self::BeforeEnd(records) => next.saturating_sub(records).max(first),
+                Self::BeforeEnd(records) => before_end(losses.of(partition), next, records).max(first),
                 // If all records are older, new ones are wanted.
                 Self::Time(_) => at_time.get(partition).copied().unwrap_or(next),
             }

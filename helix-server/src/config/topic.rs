@@ -330,6 +330,15 @@ impl TopicConfig {
         self.compacts && self.compaction.is_enabled
     }
 
+    /// The same configuration while a recovery holds retention and compaction.
+    pub(crate) fn held(self) -> Self {
+        Self {
+            compaction: TopicCompaction { is_enabled: false, ..self.compaction },
+            deletes: self.deletes,
+            ..self.without_retention()
+        }
+    }
+
     /// The same configuration, but without deletion of records.
     pub fn without_retention(self) -> Self {
         Self { deletes: false, retention_ms: -1, retention_bytes: -1, ..self }

@@ -323,7 +323,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: Any,
         default: Literal { value: "false", brokers: Same("unclean.leader.election.enable") },
         doc: "Whether a replica that lacks committed records may become leader.",
-        effect: NoEffect("only an operator can allow that, with `helix-server recover --force`"),
+        effect: NoEffect("only an operator can allow that, with `helix-server cluster recover`"),
     },
     TopicProperty {
         name: SCHEMA_VALIDATION[0],

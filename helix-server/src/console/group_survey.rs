@@ -146,7 +146,14 @@ pub(super) async fn extents(viewer: &Viewer, topics: BTreeSet<&String>) -> BTree
     let all = seen.into_iter().map(|topic| {
         let extent = |number| {
             let key = (topic.name.clone(), number);
-            Some(Extent { oldest: *oldest.get(&key)?, newest: *newest.get(&key)?, end: *ends.get(&key)? })
+            let losses =
+                viewer.image.recoveries().losses_of(topic.partitions.get(number as usize)?.group).to_vec();
+            Some(Extent {
+                oldest: *oldest.get(&key)?,
+                newest: *newest.get(&key)?,
+                end: *ends.get(&key)?,
+                losses,
+            })
         };
         (topic.name.clone(), Extents::new(offsets::numbers(topic).into_iter().map(extent).collect()))
     });

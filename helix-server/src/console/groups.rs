@@ -235,9 +235,9 @@ fn offset_rows(topic: &str, commits: &Commits, extents: &Extents, stalls: &[Stuc
             topic: topic.to_owned(),
             partition,
             committed,
-            next: extent.map(|extent| extent.oldest.max(committed.unwrap_or(0))),
-            newest: extent.map(|extent| extent.newest),
-            lag: extent.map(|extent| extent.lag(commit)),
+            next: extent.as_ref().map(|extent| extent.oldest.max(committed.unwrap_or(0))),
+            newest: extent.as_ref().map(|extent| extent.newest),
+            lag: extent.as_ref().map(|extent| extent.lag(commit)),
             is_stuck: stalls
                 .iter()
                 .any(|Stuck { stall, .. }| stall.partition == partition && stall.topic == topic),

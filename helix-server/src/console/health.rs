@@ -12,7 +12,7 @@ use crate::ids::NodeId;
 /// What is the same for all partitions, looked up once.
 pub(super) struct Nodes<'a> {
     broker: &'a Broker,
-    image: &'a ClusterImage,
+    pub(super) image: &'a ClusterImage,
     /// The nodes that this one hears, by disk.
     alive: HashMap<ReplicaId, NodeId>,
 }

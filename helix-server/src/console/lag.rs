@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::ops::losses::Lost;
 use crate::ops::share_offsets::Backlog;
 
 /// The committed offsets of a group in one topic, by partition.
@@ -17,21 +18,23 @@ pub(super) struct Commit {
 }
 
 /// The offsets of a partition.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Extent {
     pub(super) oldest: i64,
     pub(super) newest: i64,
     /// After the last record. Only markers and aborted records follow.
     pub(super) end: i64,
+    pub(super) losses: Vec<Lost>,
 }
 
 impl Extent {
     /// Without a commit, a group may not have read anything.
-    pub(super) fn lag(self, committed: Option<Commit>) -> i64 {
+    pub(super) fn lag(&self, committed: Option<Commit>) -> i64 {
         Backlog::lag(
             committed.and_then(|it| it.backlog),
             committed.map_or(self.oldest, |it| it.offset),
             self.end,
+            &self.losses,
         )
     }
 }
@@ -76,7 +79,7 @@ impl Extents {
     pub(super) fn lag(&self, commits: &Commits) -> Lag {
         let mut sum = self.untouched;
         for (number, offset) in commits {
-            let extent = usize::try_from(*number).ok().and_then(|at| self.partitions.get(at).copied()?);
+            let extent = usize::try_from(*number).ok().and_then(|at| self.partitions.get(at)?.as_ref());
             let Some(extent) = extent else { continue };
             sum.lag = sum.lag.map(|lag| lag - extent.lag(None) + extent.lag(Some(*offset)));
             sum.uncommitted -= extent.lag(None);
@@ -91,7 +94,7 @@ mod tests {
 
     #[test]
     fn partitions_without_a_commit_count_and_unknown_ones_are_named() {
-        let extent = |oldest, end| Some(Extent { oldest, newest: end, end });
+        let extent = |oldest, end| Some(Extent { oldest, newest: end, end, losses: Vec::new() });
         let topic = Extents::new(vec![extent(0, 40), extent(5, 720), extent(0, 8), None]);
         let at = |offset| Commit { offset, backlog: None };
         let lag = topic.lag(&[(0, at(5)), (2, at(9)), (3, at(1))].into());

@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use super::pages::{Page, Wanted};
 use super::viewer::Viewer;
-use crate::ops::recovery_plan::{GroupPlan, Loss, Plan};
+use crate::ops::recovery_plan::{Gap, GroupPlan, Loss, Plan};
+use crate::recovery::gaps;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Recovery {
@@ -19,6 +20,7 @@ struct Row {
     choice: String,
     loss: String,
     is_lossless: bool,
+    continues_at: Option<i64>,
 }
 
 pub(super) async fn visible_plan(viewer: &Viewer) -> Plan {
@@ -31,7 +33,8 @@ pub(super) async fn visible_plan(viewer: &Viewer) -> Plan {
 }
 
 pub(super) async fn show(viewer: &Viewer, wanted: &Wanted) -> Recovery {
-    let plan = visible_plan(viewer).await;
+    let mut plan = visible_plan(viewer).await;
+    gaps::add_to(&mut plan, viewer.services.readings(), Gap::default()).await;
     Recovery { advice: plan.advice(), groups: Page::of(plan.groups().collect(), wanted.page).map(row) }
 }
 
@@ -42,5 +45,6 @@ fn row(plan: &GroupPlan) -> Row {
         choice: plan.choice.to_string(),
         loss: plan.describe_loss(),
         is_lossless: plan.loss == Loss::None,
+        continues_at: plan.continues_at,
     }
 }

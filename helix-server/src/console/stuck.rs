@@ -55,7 +55,8 @@ async fn stalls_after(viewer: &Viewer, turn: impl Future<Output: Send>) -> Stall
     let mut all = Stalls::new();
     for stall in reported.into_iter().filter(|it| groups.get(&it.group).is_none_or(|group| lasts(it, group)))
     {
-        let extent = extents.get(&stall.topic).and_then(|it| *it.partitions.get(stall.partition as usize)?);
+        let extent =
+            extents.get(&stall.topic).and_then(|it| it.partitions.get(stall.partition as usize)?.as_ref());
         let unread = match (stall.offset, extent) {
             (NO_COMMIT, Some(extent)) if extent.lag(None) > 0 => extent.oldest,
             (NO_COMMIT, _) => continue,

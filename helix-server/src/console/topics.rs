@@ -19,6 +19,7 @@ use crate::controller::internal_topics;
 use crate::ids::NodeId;
 use crate::ops::compaction_report::CompactionReport;
 use crate::ops::journal::Rates;
+use crate::ops::losses::{Lost, in_gaps};
 use crate::ops::tier_report::TierReport;
 use crate::ordered::OrderBy;
 use crate::partition::reader::dirt;
@@ -97,7 +98,9 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
         row.unknown_remote += usize::from(sees_cluster && remote.is_none() && may_be_tiered(topic));
         let Some(used) = used else { continue };
         row.has_gaps |= used.best.has_gaps;
-        row.records += (used.best.newest - used.best.oldest).max(0);
+        let (offsets, losses) =
+            (used.best.oldest..used.best.newest, nodes.image.recoveries().losses_of(partition.group));
+        row.records += (offsets.end - offsets.start).max(0) - in_gaps(losses, &offsets);
         (bytes, disk_bytes) = (bytes + used.best.bytes, disk_bytes + used.disk_bytes);
     }
     if sees_cluster {
@@ -172,6 +175,7 @@ struct PartitionRow {
     /// That of this node's replica.
     compaction: Option<CompactionReport>,
     tiering: Option<TierReport>,
+    losses: Vec<Lost>,
 }
 
 /// One topic.
@@ -211,6 +215,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
                 .and_then(|it| Some(it.best.bytes + it.remote(&topic)?.trimmed_bytes)),
             compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view, level)),
             tiering: tiers.get(&partition.group).cloned(),
+            losses: viewer.image.recoveries().losses_of(partition.group).to_vec(),
         }
     });
     Ok(Topic {

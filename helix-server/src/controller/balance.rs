@@ -37,6 +37,8 @@ pub(crate) struct Partition {
     pub(crate) replicas: Vec<NodeId>,
     /// The number of replicas that it should have.
     pub(crate) wanted: usize,
+    /// The higher number that it returns to, once nodes have room for it.
+    pub(crate) regained: Option<usize>,
     pub(crate) bytes: u64,
     /// The balancer leaves it alone.
     pub(crate) is_fixed: bool,
@@ -114,7 +116,20 @@ impl<'a> Balancer<'a> {
     /// which too few nodes respond stays as it is. Returns the new targets, by the places of their partitions.
     pub(crate) fn resize(mut self) -> Vec<(usize, Vec<NodeId>)> {
         for partition in self.largest_first() {
-            if let Some(replicas) = self.resized(partition) {
+            if let Some(replicas) = self.resized(partition, self.partitions[partition].wanted) {
+                self.set(partition, replicas);
+            }
+        }
+        self.plan()
+    }
+
+    /// Adds the replicas that partitions regain, as far as nodes have room for them.
+    pub(crate) fn regain(mut self) -> Vec<(usize, Vec<NodeId>)> {
+        for partition in self.largest_first() {
+            let grown = self.partitions[partition].regained.and_then(|it| self.resized(partition, it));
+            let fits =
+                |node: &usize| self.replicas[partition].contains(node) || self.has_room(*node, partition);
+            if let Some(replicas) = grown.filter(|it| it.iter().all(fits)) {
                 self.set(partition, replicas);
             }
         }
@@ -274,8 +289,8 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    fn resized(&self, partition: usize) -> Option<Vec<usize>> {
-        let (before, wanted) = (&self.replicas[partition], self.partitions[partition].wanted);
+    fn resized(&self, partition: usize, wanted: usize) -> Option<Vec<usize>> {
+        let before = &self.replicas[partition];
         let mut replicas: Vec<usize> =
             before.iter().copied().filter(|n| !self.nodes[*n].is_draining).collect();
         if replicas.len() == before.len() && replicas.len() == wanted {

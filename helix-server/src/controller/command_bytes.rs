@@ -214,6 +214,28 @@ fn commands_of_levels_17_to_23_keep_their_bytes() {
 }
 
 #[test]
+fn commands_of_level_26_keep_their_bytes() {
+    let (partition, lost) = ((Uuid::nil(), 3), crate::ops::losses::Lost { gap: 1..2, at_ms: 3 });
+    let id = [&[16][..], &[0; 16], &[3]].concat();
+    pin(&Command::SetLosses(vec![(partition, vec![lost])]), &[&[2, 26, 0, 15, 1], &id, &[1, 2, 4, 6]]);
+    pin(&Command::KeepFactors(vec![(partition, 5)]), &[&[2, 26, 0, 16, 1], &id, &[5]]);
+    pin(&Command::LimitFactors(vec![(partition, 5)]), &[&[2, 26, 0, 17, 1], &id, &[5]]);
+    pin(&Command::Reached(vec![(partition, 5)]), &[&[2, 26, 0, 24, 1], &id, &[10]]);
+    pin(&Command::Hold, &[&[2, 26, 0, 22]]);
+    pin(&Command::GapBegan(partition, 1..2), &[&[2, 26, 0, 23], &id, &[2, 4]]);
+    pin(&Command::WithDefaultFactor(MetadataCommand::SetVoters(Vec::new())), &[&[2, 26, 0, 18, 16, 0]]);
+    pin(&Command::ReleaseHold, &[&[2, 26, 0, 19]]);
+    let created = Command::CreateAttached(new_topic(), Vec::new()).encode();
+    pin(
+        &Command::CreateAfterLoss(new_topic(), Vec::new(), Vec::new()),
+        &[&[2, 26, 0, 20], &created[4..], &[0]],
+    );
+    let promotion =
+        Command::PromoteAfterLoss(Uuid::nil(), MetadataCommand::SetVoters(Vec::new()), Vec::new());
+    pin(&promotion, &[&[2, 26, 0, 21], &id[..17], &[16, 0, 0]]);
+}
+
+#[test]
 fn the_enums_within_commands_keep_their_positions() {
     let list = || ListChange { words: Vec::new(), inherited: String::new() };
     pin_positions(&[

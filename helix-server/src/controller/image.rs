@@ -26,6 +26,7 @@ pub use super::moves::ReplicaAssignment;
 use super::moves::{Move, Moves};
 use super::node_states::{NodeState, NodeStates};
 use super::placement;
+use super::recoveries::Recoveries;
 use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
@@ -148,6 +149,7 @@ pub struct ClusterImage {
     pub(super) sessions: Arc<ConsoleSessions>,
     /// The topics whose history a change has ordered to be deleted. None below level 25.
     pub(super) history_deletions: BTreeSet<Uuid>,
+    pub(super) recoveries: Recoveries,
     /// The term of the last entry; 0 below level 16.
     pub(super) term: u64,
 }
@@ -506,6 +508,9 @@ impl ClusterImage {
         if is_forced && self.term > 0 && self.levels.helix() >= Level::ARBITRATION {
             self.suspend_votes();
         }
+        if is_forced && self.term > 0 && self.levels.helix() >= Level::RECOVERIES {
+            self.hold_retention();
+        }
         if is_forced
             && self.term > 0
             && self.levels.helix() >= Level::FORGOTTEN_GROUPS
@@ -609,6 +614,7 @@ impl ClusterImage {
             self.arbiter.forget(partition.group);
             self.moves.forget(partition.group);
             self.intents.forget(partition.group);
+            self.recoveries.forget(partition.group);
         }
         self.history_deletions.remove(&topic_id);
         if self.levels.helix() >= Level::DELETED_TOPICS
@@ -723,7 +729,9 @@ impl ClusterImage {
         }
         self.check_assignments(&assignments)?;
         let mut grown = (*topic).clone();
+        let first_new = self.next_group;
         grown.partitions.extend(self.new_partitions(&assignments));
+        self.recoveries.inherit_factor(topic.partitions[0].group, first_new..self.next_group);
         self.topics.insert(Arc::new(grown));
         Ok(CommandOutcome::Done)
     }

@@ -1,6 +1,7 @@
 //! The commands of the metadata group from level 10 on. [`MetadataCommand`] gets no new variants, because
 //! other programs match all of them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,9 +13,11 @@ use super::commands::{
 };
 use super::console_sessions::SessionChange;
 use super::image::ClusterImage;
+use super::recoveries::PartitionId;
 use crate::config::agreement::{Declared, Inherited};
 use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
+use crate::ops::losses::Lost;
 use crate::versioned::{self, VersionedError};
 
 /// Any command. A variant and its fields never change, and new ones are appended.
@@ -50,6 +53,26 @@ pub(crate) enum Command {
     Session(SessionChange),
     /// A change of limits for addresses, by a client that may neither set nor lift a ban.
     UnlessBanning(MetadataCommand),
+    /// Replace the losses on record of these partitions.
+    SetLosses(Vec<(PartitionId, Vec<Lost>)>),
+    /// A recovery takes replicas from these partitions, which should return to these numbers.
+    KeepFactors(Vec<(PartitionId, u16)>),
+    /// An operator has chosen these numbers of replicas.
+    LimitFactors(Vec<(PartitionId, u16)>),
+    /// Create a topic that follows `default.replication.factor` when the cluster grows.
+    WithDefaultFactor(MetadataCommand),
+    /// An operator ends the hold that began with a takeover of the metadata.
+    ReleaseHold,
+    /// Create a topic, with the history of each partition and the loss after it.
+    CreateAfterLoss(NewTopic, Vec<Attachment>, Vec<Lost>),
+    /// Promote this mirror with this change, although each partition may lack records.
+    PromoteAfterLoss(Uuid, MetadataCommand, Vec<Lost>),
+    /// An operator has forced an election of the metadata. A takeover begins the hold by itself.
+    Hold,
+    /// The gap of this partition that ends there has begun at this offset, and not where it was planned.
+    GapBegan(PartitionId, Range<i64>),
+    /// These partitions have reached these offsets.
+    Reached(Vec<(PartitionId, i64)>),
 }
 
 impl Command {
@@ -67,6 +90,16 @@ impl Command {
             Self::CreateAttached(..) | Self::Attach(_) => Level::ATTACHMENTS,
             Self::Vote(_) | Self::SuspendVotes | Self::ResumeVotes(_) => Level::ARBITRATION,
             Self::Session(_) | Self::UnlessBanning(_) => Level::SIGN_ON,
+            Self::SetLosses(_)
+            | Self::KeepFactors(_)
+            | Self::LimitFactors(_)
+            | Self::WithDefaultFactor(_)
+            | Self::CreateAfterLoss(..)
+            | Self::PromoteAfterLoss(..)
+            | Self::Hold
+            | Self::Reached(_)
+            | Self::GapBegan(..)
+            | Self::ReleaseHold => Level::RECOVERIES,
         }
     }
 
@@ -97,6 +130,20 @@ impl Command {
             Self::UnlessBanning(command) => return image.apply_unless_it_touches_bans(command),
             Self::SetDemoted(node, is_demoted) => return image.set_demoted(node, is_demoted),
             Self::CreateAttached(topic, history) => return image.create_attached(topic, history),
+            Self::WithDefaultFactor(command) => return image.apply_with_default_factor(command),
+            Self::CreateAfterLoss(topic, history, losses) => {
+                return image.create_after_loss(topic, history, &losses);
+            }
+            Self::PromoteAfterLoss(mirror, change, losses) => {
+                return image.promote_after_loss(mirror, change, &losses);
+            }
+            Self::SetLosses(changes) => image.set_losses(changes),
+            Self::KeepFactors(factors) => image.keep_factors(&factors),
+            Self::LimitFactors(factors) => image.limit_factors(&factors),
+            Self::Reached(ends) => image.note_reached(&ends),
+            Self::Hold => image.hold_retention(),
+            Self::GapBegan(partition, gap) => image.correct_gap(partition, &gap),
+            Self::ReleaseHold => image.recoveries.release(),
             Self::Attach(changes) => image.attach(changes),
             Self::Vote(requests) => requests.iter().for_each(|it| image.vote(it)),
             Self::SuspendVotes => image.suspend_votes(),

@@ -124,7 +124,10 @@ impl MetadataMachine {
 
     /// An entry of this term has been applied. Each term begins with one that has no command.
     pub(crate) fn note_term(&mut self, term: helix_raft::Term) {
+        let before = self.image.recoveries().is_holding();
         self.image.note_term(term.0);
+        // Retention must not wait for the next command to learn of a hold.
+        self.dirty |= self.image.recoveries().is_holding() != before;
     }
 
     /// Publishes everything applied up to `index`.

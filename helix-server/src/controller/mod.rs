@@ -31,6 +31,8 @@ pub mod placement;
 pub mod proposed;
 mod racks;
 mod reassign;
+pub(crate) mod recoveries;
+mod recovery_changes;
 pub(crate) mod recovery_rules;
 pub mod registration;
 pub(crate) mod room;

@@ -48,6 +48,9 @@ impl ClusterImage {
         if self.has_intents() {
             self.note_target(partition, wanted.replicas.as_deref(), reason);
         }
+        if let Some(chosen) = wanted.replicas.as_ref().filter(|_| reason == Reason::Operator) {
+            self.recoveries.limit_factor(partition.group, chosen.len() as u16);
+        }
         let has_same_disks = target.len() == partition.replicas.len()
             && target.iter().all(|place| partition.replicas.contains(place));
         if !has_same_disks {

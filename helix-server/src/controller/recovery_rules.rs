@@ -29,6 +29,17 @@ pub(crate) struct Survey {
     pub(crate) heard: BTreeSet<NodeId>,
 }
 
+/// What a node knows of how far some partitions may have got.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Readings {
+    /// The offsets of the groups that the node coordinates, each with the group's name.
+    pub(crate) committed: Vec<(GroupId, String, i64)>,
+    /// Whether a coordinator has not responded, for instance because it is loading.
+    pub(crate) is_partial: bool,
+    /// For each replica, the offsets that its last pace would have added since its newest record.
+    pub(crate) expected: Vec<(GroupId, i64)>,
+}
+
 /// A replica without a leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Replica {

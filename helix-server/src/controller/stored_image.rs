@@ -68,10 +68,12 @@ enum Part {
     ConsoleSessions = 19,
     /// From level 25 on.
     HistoryDeletions = 20,
+    /// From level 26 on.
+    Recoveries = 21,
 }
 
 impl Part {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -92,6 +94,7 @@ impl Part {
         Self::DeletedTopics,
         Self::ConsoleSessions,
         Self::HistoryDeletions,
+        Self::Recoveries,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -112,6 +115,7 @@ impl Part {
             Level::FORGOTTEN_GROUPS => &Self::ALL[..17],
             Level::DELETED_TOPICS => &Self::ALL[..18],
             _ if level < Level::SAFE_DEFAULTS => &Self::ALL[..19],
+            Level::SAFE_DEFAULTS => &Self::ALL[..20],
             _ => &Self::ALL,
         }
     }
@@ -244,6 +248,7 @@ impl ClusterImage {
             Part::DeletedTopics => bytes(&self.deleted),
             Part::ConsoleSessions => bytes(&self.sessions),
             Part::HistoryDeletions => bytes(&self.history_deletions),
+            Part::Recoveries => bytes(&self.recoveries),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
@@ -305,6 +310,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let deleted = decode_later(parts, Part::DeletedTopics)?;
     let sessions = decode_later(parts, Part::ConsoleSessions)?;
     let history_deletions = decode_later(parts, Part::HistoryDeletions)?;
+    let recoveries = decode_later(parts, Part::Recoveries)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -340,6 +346,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         deleted,
         sessions,
         history_deletions,
+        recoveries,
         ..image
     }))
 }

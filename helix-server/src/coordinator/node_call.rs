@@ -22,6 +22,7 @@ use crate::broker::Broker;
 use crate::broker::node_calls::RESPONSE_TIMEOUT;
 use crate::broker::returns::Returns;
 use crate::broker::usage::{RemoteUsage, Usage};
+use crate::controller::recovery_rules::Readings;
 use crate::controller::recovery_rules::Survey;
 use crate::ids::NodeId;
 use crate::ops::force_election::Forced;
@@ -106,6 +107,10 @@ pub(crate) enum NodeCall {
     AllowVotes(Vec<GroupId>, Returns<Result<(), String>>),
     /// Asks the coordinator of this partition what becomes of these transactions.
     Fates(Member, Vec<Overdue>, Returns<Option<Vec<Fate>>>),
+    /// Asks how far these partitions may have got before they lost records.
+    Readings(BTreeSet<GroupId>, Returns<Readings>),
+    /// Asks whether the node has served without a break since it lost this one.
+    HasOutlasted(NodeId, Returns<bool>),
 }
 
 /// What a node asks another one for the console.
@@ -162,6 +167,7 @@ impl NodeCall {
             | Self::Report(ReportCall::SharedObjects(_))
             | Self::BugReport(_) => Protocol::RECOVERY,
             Self::Fates(..) => Protocol::SAFE_DEFAULTS,
+            Self::Readings(..) | Self::HasOutlasted(..) => Protocol::GAPS,
         }
     }
 }
@@ -283,6 +289,14 @@ impl<'a> Callee<'a> {
 
     pub(super) async fn fates(self, partition: Member, overdue: Vec<Overdue>) -> Option<Option<Vec<Fate>>> {
         self.ask(|it| NodeCall::Fates(partition, overdue, it)).await
+    }
+
+    pub(crate) async fn has_outlasted(self, other: NodeId, limit: Duration) -> Option<bool> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::HasOutlasted(other, it)).await
+    }
+
+    pub(crate) async fn readings(self, partitions: BTreeSet<GroupId>, limit: Duration) -> Option<Readings> {
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Readings(partitions, it)).await
     }
 
     pub(crate) async fn survey(self, limit: Duration) -> Option<Survey> {

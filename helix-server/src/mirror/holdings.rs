@@ -136,7 +136,7 @@ mod tests {
             Kind::Quotas => "quotas",
             Kind::Machines => {
                 "brokers details next_group disks retired levels voters takeovers moves nodes intents demoted \
-                 term arbiter forgotten deleted sessions"
+                 term arbiter forgotten deleted sessions recoveries"
             }
         }
     }

@@ -267,6 +267,19 @@ pub(crate) async fn with_own_commits(
     groups
 }
 
+/// The highest offset that a group has in each partition, as far as its coordinator responds.
+pub(crate) async fn highest_commits(helix: &mut Site, listing: &Listing) -> BTreeMap<(String, i32), i64> {
+    let mut all = BTreeMap::<_, i64>::new();
+    for some in list(helix, listing, &mut BTreeSet::new()).await.chunks(GROUPS_PER_REQUEST) {
+        let groups = fetch_listed(helix, some, false).await;
+        for (partition, it) in groups.into_values().flatten().flatten() {
+            let highest = all.entry(partition).or_default();
+            *highest = it.committed_offset.max(*highest);
+        }
+    }
+    all
+}
+
 /// Leaves out the groups that have none at the moment.
 pub(crate) async fn coordinators(
     site: &mut Site,

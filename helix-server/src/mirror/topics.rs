@@ -26,8 +26,10 @@ use crate::client::cluster::{text, topic_name};
 use crate::client::two_replicas;
 use crate::config::describe::ConfigSource;
 use crate::config::topic::{MIRROR, MIRROR_OWN_CONFIGS, OF_MIRRORS};
+use crate::ops::losses::{GAPS_TAG, Gaps};
 use crate::ops::mirror_fields::tagged;
 use crate::ordered::CollectOrdered;
+use crate::versioned;
 
 /// Kafka's type of the resource.
 const TOPIC: i8 = 2;
@@ -292,29 +294,26 @@ async fn grow(helix: &mut Site, name: &str, mirror: &Listed, count: usize) -> Re
         .try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
 }
 
-/// Makes a mirror writable, for good.
-pub(crate) async fn promote(
-    helix: &mut Site,
-    name: &str,
-    mirror_id: Uuid,
-    pins: &Pins,
-) -> Result<(), String> {
-    alter(helix, name, mirror_id, promotion(pins)).await
-}
-
 fn promotion(pins: &Pins) -> Vec<(&str, Option<&str>)> {
     OF_MIRRORS.iter().chain(&pins.needless).map(|name| (*name, None)).collect()
 }
 
-/// The same for many at once. A dry run only finds out whether the cluster would refuse any.
-pub(crate) async fn promote_all(
+/// Makes mirrors writable, for good. Those that may lack records have `gaps`. A dry run only finds out whether the cluster would refuse any.
+pub(crate) async fn promote(
     helix: &mut Site,
     mirrors: &[(&String, Uuid)],
     pins: &BTreeMap<String, Pins>,
+    gaps: &BTreeMap<String, Gaps>,
     is_dry_run: bool,
 ) -> Result<(), String> {
     for some in mirrors.chunks(PARTITIONS_PER_REQUEST) {
-        let resources = some.iter().map(|(name, id)| alteration(name, *id, promotion(&pins[*name])));
+        let resources = some.iter().map(|(name, id)| {
+            let mut resource = alteration(name, *id, promotion(&pins[*name]));
+            resource
+                .unknown_tagged_fields
+                .extend(gaps.get(*name).map(|it| (GAPS_TAG, versioned::encode(it).into())));
+            resource
+        });
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(resources.collect())
             .with_validate_only(is_dry_run);

@@ -62,6 +62,8 @@ fn cluster(services: &Services) -> String {
         "topics": image.topics().count(),
         "partitions": image.partition_count(),
         "warnings": broker.warnings(true),
+        "recoveries": broker.recovery_report(),
+        "losses": broker.losses(),
     });
     format!("{cluster:#}\n")
 }

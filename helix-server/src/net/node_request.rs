@@ -94,6 +94,12 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             returns.encode(&services.transactions.fates_here(&partition, overdue).await)
         }
         NodeCall::Survey(returns) => returns.encode(&survey::of_this_node(&services.broker).await),
+        NodeCall::HasOutlasted(other, returns) => {
+            returns.encode(&recovery::removal::has_outlasted(&services.broker, other))
+        }
+        NodeCall::Readings(partitions, returns) => {
+            returns.encode(&recovery::readings::of_this_node(services.readings(), partitions).await)
+        }
         NodeCall::Force(groups, lost, returns) => {
             returns.encode(&services.recovery.force_for_peer(&services.broker, groups, lost).await)
         }

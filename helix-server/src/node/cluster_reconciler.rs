@@ -41,12 +41,19 @@ pub(super) struct ClusterReconciler {
     next_plan: Instant,
     next_balance: Instant,
     next_review: Instant,
+    next_regain: Instant,
 }
 
 impl ClusterReconciler {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let now = Instant::now();
-        Self { broker, next_plan: now, next_balance: now + BALANCE_INTERVAL, next_review: now }
+        Self {
+            broker,
+            next_plan: now,
+            next_balance: now + BALANCE_INTERVAL,
+            next_review: now,
+            next_regain: now,
+        }
     }
 
     /// Runs until it is dropped.
@@ -66,6 +73,9 @@ impl ClusterReconciler {
                 self.submit(MetadataCommand::SetVoters(voters)).await;
             }
             self.remove_drained(&image).await;
+            if Instant::now() >= self.next_regain && self.regain(&image).await {
+                continue;
+            }
             if Instant::now() >= self.next_plan {
                 self.plan(&image).await;
             }
@@ -105,6 +115,22 @@ impl ClusterReconciler {
                 self.submit(MetadataCommand::SetNode { node, state: NodeState::Gone }).await;
             }
         }
+    }
+
+    /// Gives partitions the replicas back that they lack. Returns whether any begins to move.
+    async fn regain(&mut self, image: &Arc<ClusterImage>) -> bool {
+        let running = image.staying_nodes().filter(|node| self.broker.is_running(*node)).count();
+        let topics = image.topics().take_while(|_| running > 1 && image.recoveries().has_factors());
+        let mut partitions = topics.flat_map(|topic| &topic.partitions);
+        let is_due = partitions.any(|it| self.broker.regained_factor(image, it, running).is_some());
+        self.next_regain =
+            Instant::now() + RETRY_PAUSE.max(REVIEW_PAUSE_PER_REPLICA * image.partition_count() as u32);
+        if !is_due {
+            return false;
+        }
+        let facts = Arc::new(self.broker.facts(image).await);
+        let plan = self.broker.plan(&facts, |it| it.regain()).await;
+        self.broker.carry_out(plan, Reason::Nodes).await == Ok(true)
     }
 
     /// What nodes need comes before the balance.

@@ -24,6 +24,7 @@ use crate::peers::codec::user_call::{UserCallMessage, UserCallPart};
 use crate::peers::control::{ControlMessage, FoundingStatus};
 use crate::peers::hello::{Identity, Refusal};
 use crate::peers::{Inbound, PeerEvents, PeerState, ReceivePermit};
+use crate::recovery::removal;
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
 use crate::watch;
@@ -176,11 +177,14 @@ impl PeerEvents for NodeEvents {
             self.shards.announce_to(node);
         }
         if matches!(state, PeerState::Rejected(Refusal::Removed { .. })) {
-            self.has_left.send_replace(true);
+            self.consider_removal(node);
         }
         if let Some(running) = self.running.load().as_deref() {
             match &state {
-                PeerState::Connected(identity) => self.liveness.set_connected(identity.replica, true),
+                PeerState::Connected(identity) => {
+                    self.liveness.set_connected(identity.replica, true);
+                    running.cluster.split().inspect(|split| split.forget_minority(node));
+                }
                 _ => {
                     if let Some(replica) = running.cluster.replica_on(node) {
                         self.liveness.set_connected(replica, false);
@@ -211,6 +215,20 @@ impl PeerEvents for NodeEvents {
 }
 
 impl NodeEvents {
+    /// Node `by` says that the cluster has removed this one.
+    fn consider_removal(&self, by: NodeId) {
+        let services = self.running.load().as_ref().and_then(|it| it.services.upgrade());
+        let has_left = self.has_left.clone();
+        match services.filter(|it| removal::may_outlast(&it.broker)) {
+            Some(services) => drop(services.broker.env().clone().spawn(async move {
+                if !removal::outlasts(&services.broker, by).await {
+                    has_left.send_replace(true);
+                }
+            })),
+            None => has_left.send_replace(true),
+        }
+    }
+
     fn queue(&self, from: Identity, news: ControlMessage) {
         if self.leader_news.try_send((from, news)).is_err() {
             tracing::debug!(node = %from.node, "dropped news about leaders; its sender will notice");

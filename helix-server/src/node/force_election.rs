@@ -3,20 +3,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use helix_raft::{GroupId, ReplicaId, planted};
+use tokio::time::Instant;
 
 use super::force_repair::{self, Order};
 use super::takeover::{Hosted, forced, given_up, history};
+use crate::api::Services;
 use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
-use crate::controller::internal_topics::SCHEMAS_TOPIC;
+use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC};
 use crate::controller::levels;
 use crate::controller::takeover_rules::Standing;
 use crate::coordinator::schema_registry::note_possible_loss;
 use crate::ids::NodeId;
+use crate::levels::Level;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
+use crate::ops::recovery_plan::{Gap, GroupPlan};
+use crate::recovery::gaps::{self, Earlier};
+use crate::recovery::plan::{self, Patience};
 use crate::recovery::survey;
 use crate::shard::mailbox::{Damage, ReplicaStatus};
 
@@ -24,36 +31,84 @@ use crate::shard::mailbox::{Damage, ReplicaStatus};
 const MAX_NAMED_ELSEWHERE: usize = 100;
 const METADATA_FIRST: &str =
     "new schema ids must skip those that may be lost: run this again once the metadata has a leader";
+const GROUPS_TIME: Duration = Duration::from_secs(4);
+const LEADERS_PAUSE: Duration = Duration::from_millis(100);
 const METADATA_BY_NAME: &str = "most disks with the metadata were replaced. If a volume is only not mounted, mount it. Otherwise use --metadata";
 
 /// Finds groups by name, and asks their shards.
 #[derive(Clone, Default)]
 pub(super) struct Recovery {
-    member: Arc<OnceLock<(ReplicaId, Weak<Broker>)>>,
+    member: Arc<OnceLock<(ReplicaId, Weak<Services>)>>,
 }
 
 impl Recovery {
     /// The node has found its cluster.
-    pub(super) fn join(&self, me: ReplicaId, broker: &Arc<Broker>) {
+    pub(super) fn join(&self, me: ReplicaId, services: &Arc<Services>) {
         // A node joins only once.
-        let _set = self.member.set((me, Arc::downgrade(broker)));
+        let _set = self.member.set((me, Arc::downgrade(services)));
     }
 
     /// Reports on the requested groups, and forces elections or takeovers if the request says so.
     pub(super) async fn answer(self, request: RecoverRequest) -> Result<RecoverResponse, String> {
-        let member = self.member.get().and_then(|(me, broker)| Some((*me, broker.upgrade()?)));
-        let (me, broker) = member.ok_or("the node doesn't know its groups yet: see /health/ready")?;
-        let image = broker.image();
+        let member = self.member.get().and_then(|(me, services)| Some((*me, services.upgrade()?)));
+        let (me, services) = member.ok_or("the node doesn't know its groups yet: see /health/ready")?;
+        let (broker, image) = (&*services.broker, services.broker.image());
         let selected =
             select(&image, &request.groups).map_err(|unknown| match image.broker_of_replica(me) {
                 Some(_) => unknown,
                 None => format!("this node has not registered yet, so for it {unknown}: see /health/ready"),
             })?;
         let order = Order { force: request.force, is_named: request.groups != Selection::All };
-        let reports = attend(&broker, &image, order, selected.as_ref(), &BTreeSet::new()).await;
-        let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
+        let (of_groups, earlier) = match order.force {
+            true => (
+                force_groups(broker, &image, order, selected.as_ref()).await,
+                record_losses(&services, selected.as_ref()).await?,
+            ),
+            false => Default::default(),
+        };
+        let mut reports = attend(broker, &image, order, selected.as_ref(), &BTreeSet::new()).await;
+        reports.extend(of_groups);
+        let refused = earlier
+            .groups()
+            .filter(|group| !reports.get(group).is_some_and(GroupReport::is_forced))
+            .collect();
+        earlier.restore(broker, &refused).await;
+        let elsewhere = waiting_elsewhere(broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
     }
+}
+
+/// Forces the selected partitions of the groups' topic, and gives them time to load: gaps exceed their offsets.
+async fn force_groups(
+    broker: &Broker,
+    image: &ClusterImage,
+    order: Order,
+    selected: Option<&BTreeSet<GroupId>>,
+) -> BTreeMap<GroupId, GroupReport> {
+    let all = image.topic_named(GROUPS_TOPIC).into_iter().flat_map(|it| &it.partitions).map(|it| it.group);
+    let groups = all.filter(|group| selected.is_none() && broker.running_leader(*group).is_none()).collect();
+    let mut reports = attend(broker, image, order, Some(&groups), &BTreeSet::new()).await;
+    reports.retain(|_, it| it.is_forced());
+    let until = Instant::now() + GROUPS_TIME;
+    while Instant::now() < until && reports.keys().any(|group| broker.running_leader(*group).is_none()) {
+        tokio::time::sleep(LEADERS_PAUSE).await;
+    }
+    reports
+}
+
+/// Records the losses that a plan would show for the selected partitions of this node.
+async fn record_losses(services: &Services, selected: Option<&BTreeSet<GroupId>>) -> Result<Earlier, String> {
+    let broker = &*services.broker;
+    let mut plan = plan::make(broker, &BTreeSet::new(), Patience::Short).await;
+    let is_here = |it: &GroupPlan| it.copies.iter().any(|copy| copy.node == Some(broker.node()));
+    plan.partitions.retain(|it| is_here(it) && selected.is_none_or(|groups| groups.contains(&it.group)));
+    // Without a leader of the metadata, no takeover of a partition succeeds.
+    if plan.metadata.is_some() {
+        return Ok(Earlier::default());
+    }
+    gaps::add_to(&mut plan, services.readings(), Gap::default()).await;
+    let recorded = gaps::record(broker, &Vec::from_iter(&plan.partitions)).await;
+    recorded.map_err(|error| format!("can't record the losses, so nothing was forced: {error}"))
 }
 
 /// Forces these groups for `helix-server cluster recover`, without the replicas of the lost nodes.
@@ -66,6 +121,14 @@ pub(super) async fn for_plan(
         survey::heard_nodes(broker).intersection(&lost).next().filter(|_| !planted("heard-node-is-lost"))
     {
         return Err(format!("it hears node {node}, which is therefore not lost"));
+    }
+    if broker.image().levels().helix() >= Level::RECOVERIES && !groups.contains(&METADATA_GROUP) {
+        // A partition must know of its gap before it has a leader.
+        broker
+            .controller()
+            .catch_up()
+            .await
+            .map_err(|error| format!("its metadata may be behind: {error}"))?;
     }
     let (order, groups) = (Order { force: true, is_named: true }, BTreeSet::from_iter(groups));
     let reports = attend(broker, &broker.image(), order, Some(&groups), &lost).await;
@@ -121,6 +184,9 @@ async fn attend(
         for (group, outcome) in take_over(&forcing, order.is_named, &hosted, &running, stranded).await {
             reports.entry(group).and_modify(|report| report.forced = Some(outcome));
         }
+    }
+    if reports.get(&METADATA_GROUP).is_some_and(|it| it.forced == Some(Forced::Begun)) {
+        broker.hold_retention().await;
     }
     reports
 }

@@ -560,7 +560,7 @@ fn begin_shutdown(parts: &Parts, phase: &watch::Sender<Phase>) {
 fn joined_cluster(parts: &Parts, console: &Console, engine: &Engine, services: &Arc<Services>) {
     broker_parts::watch_metrics(parts, services, &engine.cluster);
     parts.can_stop.join(engine.me, services);
-    parts.recovery.join(engine.me.replica, &services.broker);
+    parts.recovery.join(engine.me.replica, services);
     parts.cluster_recovery.join(services);
     console.open(services);
 }

@@ -91,18 +91,20 @@ fn moved(image: &ClusterImage, group: GroupId) -> Moved {
 struct Resolved {
     topic: Arc<TopicImage>,
     broker: Arc<BrokerConfig>,
+    is_held: bool,
     config: Arc<TopicConfig>,
 }
 
 impl Resolved {
-    fn of(topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>) -> Self {
-        let config = Arc::new(internal_topics::config_of(topic, broker));
-        Self { topic: Arc::clone(topic), broker: Arc::clone(broker), config }
+    fn of(topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>, is_held: bool) -> Self {
+        let config = internal_topics::config_of(topic, broker);
+        let config = Arc::new(if is_held { config.held() } else { config });
+        Self { topic: Arc::clone(topic), broker: Arc::clone(broker), is_held, config }
     }
 
     /// An image shares unchanged topics with the one before it, so comparing pointers is enough.
-    fn is_of(&self, topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>) -> bool {
-        Arc::ptr_eq(&self.topic, topic) && Arc::ptr_eq(&self.broker, broker)
+    fn is_of(&self, topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>, is_held: bool) -> bool {
+        Arc::ptr_eq(&self.topic, topic) && Arc::ptr_eq(&self.broker, broker) && self.is_held == is_held
     }
 }
 
@@ -173,10 +175,11 @@ impl Present {
 
     /// The effective configuration of a topic.
     fn config_of(&mut self, topic: &Arc<TopicImage>) -> Arc<TopicConfig> {
-        let broker = &self.broker;
-        let resolved = self.configs.entry(topic.topic_id).or_insert_with(|| Resolved::of(topic, broker));
-        if !resolved.is_of(topic, broker) {
-            *resolved = Resolved::of(topic, broker);
+        let (broker, is_held) = (&self.broker, self.compared.is_held(topic));
+        let resolved =
+            self.configs.entry(topic.topic_id).or_insert_with(|| Resolved::of(topic, broker, is_held));
+        if !resolved.is_of(topic, broker, is_held) {
+            *resolved = Resolved::of(topic, broker, is_held);
         }
         Arc::clone(&resolved.config)
     }
@@ -440,10 +443,11 @@ impl Reconciler {
         if !changes.is_empty() && !self.cluster.is_single() && !planted("survivor-forgets-topics") {
             present.schedule_checkpoint();
         }
+        let has_other_hold = image.recoveries().has_other_hold(present.compared.recoveries());
         present.compared = Arc::clone(image);
         changes.iter().for_each(|change| present.note_change(change));
         let broker = self.config.get();
-        if Arc::ptr_eq(&broker, &present.broker) {
+        if Arc::ptr_eq(&broker, &present.broker) && !has_other_hold {
             let changed = changed.into_iter().filter_map(|topic_id| image.topic(topic_id));
             changed.for_each(|topic| self.compare_topic(topic, present, &mut difference));
         } else {
@@ -514,7 +518,7 @@ mod tests {
             let configs = [("cleanup.policy".to_owned(), "delete".to_owned())].into();
             let topic =
                 TopicImage { name: name.to_owned(), topic_id: Uuid::nil(), partitions: Vec::new(), configs };
-            let config = Resolved::of(&Arc::new(topic), &broker).config;
+            let config = Resolved::of(&Arc::new(topic), &broker, false).config;
             (config.deletes, config.retention_ms)
         };
         assert_eq!(of("t"), (true, 1));

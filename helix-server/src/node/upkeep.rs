@@ -20,6 +20,7 @@ use crate::broker::via_store::share;
 use crate::coordinator::hanging;
 use crate::env::{Job, Task};
 use crate::node::parts::Parts;
+use crate::recovery::offset_notes;
 use crate::tier::worker;
 use crate::watch;
 
@@ -95,8 +96,8 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
         env.start_restarting_job(Job::LeaderAnnouncements, Arc::clone(broker), |broker| async move {
             join(announcements::compare(Arc::clone(&broker)), introductions::repeat(&broker)).await;
         }),
-        env.start_restarting_job(Job::ReplicaRecovery, Arc::clone(broker), move |broker| {
-            takeover::automatic::run(broker, me)
+        env.start_restarting_job(Job::ReplicaRecovery, Arc::clone(broker), move |broker| async move {
+            join(takeover::automatic::run(Arc::clone(&broker), me), offset_notes::run(&broker)).await;
         }),
         env.start_restarting_job(Job::IsrShrink, arbitrating, |(broker, due)| arbitration::run(broker, due)),
         env.start_restarting_job(Job::Reassignments, Mover::new(engine, Arc::clone(broker)), Mover::run),

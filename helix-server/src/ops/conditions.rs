@@ -57,13 +57,14 @@ pub(crate) enum Condition {
     StoreBypassed,
     JobPanicked,
     OtherCluster,
+    SplitCluster,
     Demoted,
     Recovered,
     Unknown,
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -81,6 +82,7 @@ impl Condition {
         Self::StoreBypassed,
         Self::JobPanicked,
         Self::OtherCluster,
+        Self::SplitCluster,
         Self::Demoted,
         Self::Recovered,
         Self::Unknown,
@@ -114,6 +116,9 @@ impl Condition {
             Self::StoreBypassed => ("store_bypassed", Fitness::Fit, "sends records to other racks directly"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
             Self::OtherCluster => ("other_cluster", Fitness::Fit, "is in contact with another cluster"),
+            Self::SplitCluster => {
+                ("split_cluster", Fitness::Fit, "is in a cluster that a recovery has split")
+            }
             Self::Demoted => ("demoted", Fitness::Demoted, "is demoted"),
             Self::Recovered => ("recovered", Fitness::Recovered, "gets no leaderships back yet"),
             Self::Unknown => ("unknown", Fitness::Fit, "is in an unknown condition"),
@@ -133,6 +138,7 @@ impl Condition {
                     self,
                     Self::RecordsDamaged
                         | Self::OtherCluster
+                        | Self::SplitCluster
                         | Self::LoneReplicaWaits
                         | Self::LogDirOffline
                         | Self::LogDirFull

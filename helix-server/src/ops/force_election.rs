@@ -137,6 +137,10 @@ pub struct RecoverResponse {
 }
 
 impl GroupReport {
+    pub(crate) const fn is_forced(&self) -> bool {
+        !matches!(self.forced, None | Some(Forced::Refused(_)))
+    }
+
     /// Whether it has no leader that serves clients.
     #[must_use]
     pub const fn waits(&self) -> bool {

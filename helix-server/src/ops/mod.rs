@@ -11,6 +11,7 @@ pub mod http;
 pub mod https;
 pub(crate) mod journal;
 pub mod logging;
+pub(crate) mod losses;
 pub mod metrics;
 pub(crate) mod mirror_fields;
 pub mod missing_acls;

@@ -24,6 +24,9 @@ pub(crate) enum MoveAction {
     Resize,
     /// The response has a [`RebalancePlan`].
     Rebalance(Rebalance),
+    /// Ends the hold that began with a recovery of the metadata.
+    #[serde(rename = "release_hold")]
+    ReleaseHold,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

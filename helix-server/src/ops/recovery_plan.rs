@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::ops::Range;
 
-use helix_raft::{GroupId, planted};
+use helix_raft::{GroupId, ReplicaId, planted};
 use serde::{Deserialize, Serialize};
 
 use crate::config::agreement::Bequest;
@@ -14,6 +14,9 @@ use crate::ids::NodeId;
 pub(crate) const CLUSTER_PATH: &str = "/admin/cluster";
 /// The field of ListPartitionReassignments for [`Plan::advice`].
 pub(crate) const ADVICE_TAG: i32 = 0x4862;
+
+/// The field of ApiVersions for a [`disk_digest`].
+pub(crate) const DISK_TAG: i32 = 0x4871;
 
 /// What to do about the partitions in [`Plan::corrupt`].
 pub(crate) const CORRUPT_ADVICE: &str =
@@ -36,6 +39,8 @@ pub(crate) enum ClusterRequest {
         /// confirmation.
         #[serde(default)]
         is_only_shown: bool,
+        #[serde(default, skip_serializing_if = "Gap::is_usual")]
+        gap: Gap,
     },
     /// Takes the next steps of the plan with this id, and responds with the [`Progress`].
     Execute { plan: u64 },
@@ -45,7 +50,47 @@ pub(crate) enum ClusterRequest {
     ResetConnectionLimits,
 }
 
+/// The gap that the operator wants after a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Gap {
+    /// With at least this margin above the known offsets.
+    AtLeast(i64),
+    Declined,
+}
+
+impl Default for Gap {
+    fn default() -> Self {
+        Self::AtLeast(0)
+    }
+}
+
+impl Gap {
+    fn is_usual(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A Kafka port of a node that is to be given up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Port {
+    pub(crate) node: NodeId,
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    pub(crate) has_tls: bool,
+    /// That of the disk that the node had.
+    pub(crate) disk_digest: String,
+}
+
+/// Names a disk of a cluster to clients without a login. The ids themselves would let them pose as a node.
+pub(crate) fn disk_digest(cluster: impl Display, disk: ReplicaId) -> String {
+    let digest =
+        aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, format!("{cluster}/{disk}").as_bytes());
+    uuid::Uuid::from_slice(&digest.as_ref()[..16]).unwrap_or_default().to_string()
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Plan {
     pub(crate) id: u64,
     /// The node that was asked, and the id of its cluster.
@@ -54,6 +99,16 @@ pub(crate) struct Plan {
     pub(crate) lost: BTreeSet<NodeId>,
     /// Lost nodes that are running, each with a node that hears it.
     pub(crate) heard: BTreeMap<NodeId, NodeId>,
+    /// The Kafka ports of the silent nodes. The command asks them, because it has the operator's certificate.
+    pub(crate) ports: Vec<Port>,
+    /// Those at which their nodes respond.
+    pub(crate) serving: Vec<Port>,
+    /// Whether the feature level lets the cluster leave gaps, restore replicas and hold retention.
+    pub(crate) finishes_itself: bool,
+    /// Whether some groups are unknown, because their coordinators are offline. Gaps may then still grow.
+    pub(crate) lacks_groups: bool,
+    /// Whether retention and compaction wait for the operator already.
+    pub(crate) is_holding: bool,
     /// A running node with newer metadata, which the asked node's metadata doesn't know.
     pub(crate) unknown_node: Option<NodeId>,
     /// The running nodes whose disks the metadata doesn't have, although it has a leader.
@@ -99,6 +154,12 @@ pub(crate) struct GroupPlan {
     /// What happens if the missing copies stay missing.
     pub(crate) choice: Choice,
     pub(crate) loss: Loss,
+    /// The offset after the gap that follows the loss; `None` without one.
+    #[serde(default)]
+    pub(crate) continues_at: Option<i64>,
+    /// The consumer and share groups with an offset in it, if it loses records.
+    #[serde(default)]
+    pub(crate) groups: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,6 +250,14 @@ pub(crate) struct Progress {
     pub(crate) lost: BTreeSet<NodeId>,
     /// The advice for the blocked partitions, and the first reasons why steps were refused.
     pub(crate) remarks: Vec<String>,
+    /// The partitions whose losses this round has put on record.
+    #[serde(default)]
+    pub(crate) recorded: Vec<GroupPlan>,
+    /// As in [`Plan`]. A node with an empty disk learns them only with the metadata.
+    #[serde(default)]
+    pub(crate) finishes_itself: bool,
+    #[serde(default)]
+    pub(crate) is_holding: bool,
 }
 
 impl Plan {
@@ -257,9 +326,18 @@ impl Plan {
                 "node {node} has joined while this one was away, and has newer metadata: run this command there"
             ));
         }
+        if let Some(Port { node, host, port, .. }) =
+            self.serving.iter().find(|it| self.lost.contains(&it.node))
+        {
+            return Some(format!(
+                "node {node} is not lost: it responds at {host}:{port} with its disk. Repair the network between the \
+                 nodes, or switch node {node} off for good"
+            ));
+        }
         let (lost, by) = self.heard.first_key_value()?;
         Some(format!(
-            "node {lost} is not lost: node {by} hears it. Repair the network, or switch node {lost} off for good"
+            "node {lost} is not lost: node {by} hears it. Repair the network, or switch node {lost} off for good. \
+             If it runs with an empty disk, leave it out of --lost"
         ))
     }
 }
@@ -272,6 +350,20 @@ impl GroupPlan {
             "the metadata".to_owned()
         } else {
             format!("{}-{}", self.topic, self.partition)
+        }
+    }
+
+    /// An election happens without an operator too.
+    pub(crate) fn needs_consent(&self) -> bool {
+        self.loss != Loss::None && !matches!(self.choice, Choice::Election(_))
+    }
+
+    /// The offsets without records that its loss leaves.
+    pub(crate) fn gaps(&self) -> Vec<Range<i64>> {
+        match self.loss {
+            Loss::None => Vec::new(),
+            Loss::Offsets(ref ranges) => ranges.clone(),
+            Loss::Unknown { from, .. } => Vec::from_iter(Some(from..self.continues_at.unwrap_or(from))),
         }
     }
 

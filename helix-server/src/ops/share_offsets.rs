@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use super::losses::{Lost, in_gaps};
+
 /// The metadata begins with this. A copy with it makes a share group.
 pub(crate) const SHARE_MARK: &str = "helix.share-group";
 
@@ -32,9 +34,9 @@ impl Backlog {
     }
 
     /// The lag of a group of any type in a partition.
-    pub(crate) fn lag(backlog: Option<Self>, offset: i64, records_end: i64) -> i64 {
+    pub(crate) fn lag(backlog: Option<Self>, offset: i64, records_end: i64, losses: &[Lost]) -> i64 {
         let Self { open, end } = backlog.unwrap_or(Self { open: 0, end: offset });
-        open + records_end.saturating_sub(end).max(0)
+        open + records_end.saturating_sub(end).max(0) - in_gaps(losses, &(end..records_end))
     }
 }
 

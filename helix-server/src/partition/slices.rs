@@ -16,6 +16,9 @@ const PEEK_BYTES: usize = 27;
 /// that writes it.
 pub(crate) const SMALL_CHUNK_BYTES: usize = 4096;
 
+/// Half the least gap after a loss.
+const LEAST_GAP_OFFSETS: i64 = 500_000;
+
 /// Record batches for one partition of a fetch response.
 #[derive(Debug, Default, Clone)]
 pub struct Slice {
@@ -43,6 +46,12 @@ impl Slice {
     pub(crate) fn headers(&self) -> impl Iterator<Item = BatchHeader> {
         let mut cursor = ChunkCursor::new(&self.chunks);
         std::iter::from_fn(move || cursor.skip_batch())
+    }
+
+    /// The offset after it, if it is only an empty batch that leads from `offset` over a gap after a loss.
+    pub(crate) fn lone_gap_end(&self, offset: i64) -> Option<i64> {
+        let header = (self.bytes == BATCH_HEADER_BYTES).then(|| self.headers().next())??;
+        Some(header.next_offset()).filter(|end| end - offset >= LEAST_GAP_OFFSETS)
     }
 
     /// Without the batches from `end` on.

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use helix_wal::{Payload, Record, RecordKind, without_timestamps};
+use helix_wal::{Offset, Payload, Record, RecordKind, without_timestamps};
 
 use super::batch::thin::empty_over;
 use super::batch::{BATCH_HEADER_BYTES, BatchHeader, Marker};
 use super::epochs::EpochNumbering;
 use super::slices;
-use crate::entry::{EntryTag, NO_TIMESTAMP, ToRaft};
+use crate::entry::{Command, EntryTag, NO_TIMESTAMP, ToRaft};
 
 /// The offsets of consecutive entries.
 pub(crate) fn offsets_of(entries: &[Record]) -> Range<i64> {
@@ -53,6 +53,23 @@ pub(crate) fn from_outline(
         payload: Payload::from_chunks(chunks),
         ..*outline
     }
+}
+
+/// The entries that lead over offsets which a recovery may have lost.
+pub(crate) fn gap_entries(offsets: Range<i64>, leader_epoch: i32) -> impl Iterator<Item = Command> {
+    // All are equally wide, so that each looks like a gap to a fetch.
+    let width = (offsets.end - offsets.start).cast_unsigned();
+    let step = width.div_ceil(width.div_ceil(i32::MAX as u64));
+    offsets.clone().step_by(step as usize).map(move |start| {
+        let count = (offsets.end - start).min(step.cast_signed());
+        Command {
+            tag: EntryTag::Data,
+            base_offset: Offset(start as u64),
+            offset_count: count as u32,
+            max_timestamp_ms: NO_TIMESTAMP,
+            payload: Payload::from_chunks(Vec::from_iter(gap(start..start + count, leader_epoch))),
+        }
+    })
 }
 
 fn gap(offsets: Range<i64>, leader_epoch: i32) -> Option<Bytes> {

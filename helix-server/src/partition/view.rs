@@ -101,6 +101,8 @@ pub struct PartitionView {
     /// Held during a search for markers, so that readers of the same records share one.
     pub(super) marker_search: Mutex<()>,
     empty_end: Mutex<Range<i64>>,
+    /// The last gap after a loss that this replica has begun as leader.
+    left_gap: Mutex<Range<i64>>,
     traffic: TrafficCounters,
     requests: RequestCounters,
     waiters: Waiters,
@@ -167,6 +169,7 @@ impl PartitionView {
             marker_windows: Mutex::default(),
             marker_search: Mutex::default(),
             empty_end: Mutex::default(),
+            left_gap: Mutex::default(),
             traffic: TrafficCounters::default(),
             requests: RequestCounters::default(),
             waiters: Waiters::default(),
@@ -324,6 +327,10 @@ impl PartitionView {
     pub(crate) fn note_remote_change(&self) {
         self.remote_changes.fetch_add(1, Ordering::AcqRel);
         self.wake_readers();
+    }
+
+    pub(crate) fn left_gap(&self) -> MutexGuard<'_, Range<i64>> {
+        self.left_gap.lock()
     }
 
     /// Whether the committed log has a note, and no seal.

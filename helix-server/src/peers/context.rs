@@ -75,6 +75,7 @@ pub(super) struct PeerContext {
     pub(super) refuses_new_nodes: bool,
     pub(super) acquaintances: Mutex<Acquaintances>,
     other_clusters: Mutex<OtherClusters>,
+    pub(super) split: super::split::Split,
     pub(super) downloads: Arc<Mutex<Downloads>>,
     /// Whether the roster has the nodes of the metadata, and not only those of `--peers`.
     has_metadata: AtomicBool,
@@ -112,6 +113,7 @@ impl PeerContext {
             acquaintances: Mutex::default(),
             other_clusters: Mutex::default(),
             downloads: Arc::default(),
+            split: super::split::Split::default(),
             has_metadata: AtomicBool::new(false),
             tls: None,
             address: None,

@@ -167,6 +167,10 @@ impl PeersHandle {
         Some(self.context.roster.link_to(node)?.bulk_connections.subscribe())
     }
 
+    pub(crate) fn split(&self) -> &super::split::Split {
+        &self.context.split
+    }
+
     fn send_frame(&self, to: NodeId, lane: Lane, frame: Result<Bytes, FrameError>) -> Result<(), NotSent> {
         let link = self.context.roster.link_to(to).ok_or(NotSent::UnknownNode)?;
         let bytes = frame.map_err(|_| NotSent::TooLong)?;

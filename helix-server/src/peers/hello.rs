@@ -51,8 +51,10 @@ impl Protocol {
     pub const RECOVERY: Self = Self(17);
     /// Adds the calls that keep default settings safe, such as the question about hanging transactions.
     pub const SAFE_DEFAULTS: Self = Self(18);
+    /// Adds the question how far lost partitions may have got.
+    pub const GAPS: Self = Self(19);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::SAFE_DEFAULTS;
+    pub const NEWEST: Self = Self::GAPS;
 }
 
 /// The format of a hello and of its response.
@@ -213,6 +215,14 @@ pub struct Hello {
     pub about: Introduction,
     /// Where it is reached, for nodes that don't know it yet. Earlier releases don't say.
     pub address: Option<String>,
+}
+
+/// The last fields of a hello, which most lack.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct HelloEnd {
+    pub(super) stream: usize,
+    /// The sender has heard that it was given up, but its majority has served without a break.
+    pub(super) is_of_majority: bool,
 }
 
 /// The response to a hello.
@@ -448,18 +458,21 @@ pub enum HelloError {
 /// # Errors
 /// Never in practice, because a hello is short.
 pub fn encode_hello(hello: &Hello, format: HelloFormat) -> Result<Bytes, FrameError> {
-    encode_stream_hello(hello, 0, format)
+    encode_stream_hello(hello, HelloEnd::default(), format)
 }
 
 /// The first stream is not named.
 pub(super) fn encode_stream_hello(
     hello: &Hello,
-    stream: usize,
+    HelloEnd { stream, is_of_majority }: HelloEnd,
     format: HelloFormat,
 ) -> Result<Bytes, FrameError> {
     let Hello { lane, from, to, about, address } = hello;
     let meta = match format {
         HelloFormat::First => encode(format, &(lane, from, to)),
+        HelloFormat::Extensible if is_of_majority => {
+            encode(format, &(lane, from, to, about, address, stream, true))
+        }
         HelloFormat::Extensible if stream > 0 => encode(format, &(lane, from, to, about, address, stream)),
         HelloFormat::Extensible => encode(format, &(lane, from, to, about, address)),
     };
@@ -512,8 +525,8 @@ pub fn decode_hello(meta: &[u8]) -> Result<(Hello, HelloFormat), HelloError> {
     decode_stream_hello(meta).map(|(hello, _, format)| (hello, format))
 }
 
-pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, usize, HelloFormat), HelloError> {
-    let ((format, body), mut stream) = (split(meta)?, 0);
+pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, HelloEnd, HelloFormat), HelloError> {
+    let ((format, body), mut end) = (split(meta)?, HelloEnd::default());
     let hello = match format {
         HelloFormat::First => {
             let (lane, from, to) = whole(body)?;
@@ -522,13 +535,14 @@ pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, usize, HelloFor
         HelloFormat::Extensible => {
             let ((lane, from, to, about), rest) =
                 postcard::take_from_bytes(body).map_err(|_| HelloError::Foreign)?;
-            stream = beginning::<(Option<&str>, usize)>(rest).map_or(0, |(_, stream)| stream);
+            end.stream = beginning::<(Option<&str>, usize)>(rest).map_or(0, |(_, stream)| stream);
+            end.is_of_majority = beginning::<(Option<&str>, usize, bool)>(rest).is_ok_and(|(.., it)| it);
             let address = beginning::<Option<String>>(rest).ok().flatten();
             let address = address.filter(|address| address.parse::<HostPort>().is_ok());
             Hello { lane, from, to, about, address }
         }
     };
-    Ok((hello, stream, format))
+    Ok((hello, end, format))
 }
 
 /// Decodes the meta of a response frame.

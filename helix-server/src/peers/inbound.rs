@@ -21,7 +21,7 @@ use super::encryption::{self, Accepted, Encrypted};
 use super::events::{Inbound, ReceivePermit};
 use super::frame::{FRAME_HEADER_BYTES, FrameKind};
 use super::hello::{
-    Hello, HelloError, HelloFormat, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, Refusal,
+    Hello, HelloEnd, HelloError, HelloFormat, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, Refusal,
     decode_stream_hello, encode_answer,
 };
 use super::log_limits::PeerLogLimits;
@@ -220,8 +220,8 @@ async fn receive_hello(
         return Err(HelloError::Foreign.into());
     }
     let (meta, _) = reader.body(&header).await?;
-    let (hello, number, format) = match decode_stream_hello(&meta) {
-        Ok((_, MAX_STREAMS.., _)) => return Err(HelloError::Foreign.into()),
+    let (hello, end, format) = match decode_stream_hello(&meta) {
+        Ok((_, HelloEnd { stream: MAX_STREAMS.., .. }, _)) => return Err(HelloError::Foreign.into()),
         Ok(hello) => hello,
         Err(error) => {
             if matches!(error, HelloError::Version(_)) {
@@ -232,12 +232,15 @@ async fn receive_hello(
         }
     };
     let decision = context.admit(&hello);
+    if end.is_of_majority && matches!(decision, Err(Refusal::Removed { .. })) {
+        context.split.note_majority(hello.from.node);
+    }
     let response = match decision {
         Ok(()) => HelloResponse::Welcome(context.me(), context.about.clone()),
         Err(refusal) => HelloResponse::Refused(refusal),
     };
     send_response(&mut stream, &response, format).await?;
-    decision.map(|()| (stream, hello, number)).map_err(InboundError::Refused)
+    decision.map(|()| (stream, hello, end.stream)).map_err(InboundError::Refused)
 }
 
 async fn send_response(

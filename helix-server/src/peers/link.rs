@@ -22,8 +22,8 @@ use super::encryption;
 use super::events::PeerState;
 use super::frame::FrameKind;
 use super::hello::{
-    Abilities, Hello, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane, MAX_HELLO_BYTES,
-    Protocol, Refusal, decode_answer, encode_stream_hello,
+    Abilities, Hello, HelloEnd, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane,
+    MAX_HELLO_BYTES, Protocol, Refusal, decode_answer, encode_stream_hello,
 };
 use super::options::PeerLimits;
 use super::other_clusters::Encounter;
@@ -629,7 +629,8 @@ async fn shake_hands(
     let me = context.me();
     let (about, address) = (context.about.clone(), context.address.clone());
     let hello = Hello { lane: flow.0, from: me, to: link.node, about, address };
-    let hello = encode_stream_hello(&hello, flow.1, format).map_err(ReadFrameError::from)?;
+    let end = HelloEnd { stream: flow.1, is_of_majority: context.split.minority().is_some() };
+    let hello = encode_stream_hello(&hello, end, format).map_err(ReadFrameError::from)?;
     stream.write_all(&hello).await.map_err(ReadFrameError::from)?;
     stream.flush().await.map_err(ReadFrameError::from)?;
     // No data follows the response, so dropping this buffer loses nothing.

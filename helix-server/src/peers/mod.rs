@@ -41,6 +41,7 @@ pub(crate) mod packing;
 mod queue;
 mod reader;
 mod roster;
+pub(crate) mod split;
 mod status;
 mod streams;
 #[cfg(test)]

@@ -4,8 +4,13 @@
 //! the store (`plan.rs`, `stored.rs`), and `controller/recovery_rules.rs` decides. `node/cluster_recovery/`
 //! carries the plan out.
 
+pub(crate) mod gap_rules;
+pub(crate) mod gaps;
 pub(crate) mod history;
+pub(crate) mod offset_notes;
 pub(crate) mod plan;
+pub(crate) mod readings;
+pub(crate) mod removal;
 mod stored;
 pub(crate) mod survey;
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{stored, survey};
 use crate::broker::Broker;
+use crate::config::listeners::SecurityProtocol;
 use crate::controller::hosted::Named;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics::{TRANSACTIONS_TOPIC, is_coordinated};
@@ -18,7 +19,7 @@ use crate::coordinator::node_call::Callee;
 use crate::durable::founded::FoundedCluster;
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::levels::Level;
-use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan};
+use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Port, disk_digest};
 
 /// A node that only restarts is back sooner.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(5);
@@ -128,6 +129,8 @@ fn group_plan(topic: &str, partition: i32, group: GroupId, facts: &Facts) -> Gro
         former_disks,
         choice,
         loss,
+        continues_at: None,
+        groups: BTreeSet::new(),
     }
 }
 
@@ -279,7 +282,11 @@ impl<'a> Cluster<'a> {
         let with_fewer_replicas = affected.iter().filter(|it| it.replicas.len() > remaining).count();
         let settings =
             broker.live_config().bequest(&self.image.all_settings(), &lost, self.image.broker_configs(None));
+        let silent = self.nodes.iter().filter(|node| self.heard_by(**node).is_none());
         Plan {
+            ports: silent.flat_map(|node| self.ports_of(broker, *node)).collect(),
+            finishes_itself: self.image.levels().helix() >= Level::RECOVERIES,
+            is_holding: self.image.recoveries().is_holding(),
             lost,
             settings,
             heard,
@@ -289,6 +296,20 @@ impl<'a> Cluster<'a> {
             with_fewer_replicas,
             ..Plan::default()
         }
+    }
+
+    fn ports_of(&self, broker: &Broker, node: NodeId) -> Vec<Port> {
+        let Some((registered, details)) = self.image.broker(node).zip(self.image.details(node)) else {
+            return Vec::new();
+        };
+        let ports = details.listeners.iter().map(|listener| Port {
+            node,
+            host: listener.host.clone(),
+            port: listener.port,
+            has_tls: SecurityProtocol::named(&listener.protocol).is_some_and(SecurityProtocol::has_tls),
+            disk_digest: disk_digest(broker.cluster_id(), registered.replica),
+        });
+        ports.collect()
     }
 
     /// The draining nodes without which a partition can't keep its number of replicas. Internal topics shrink

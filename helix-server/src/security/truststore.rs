@@ -69,6 +69,11 @@ impl Truststore {
         Arc::new(ServerVerifier { store: self, checks_names })
     }
 
+    /// Accepts any certificate whose key the server has.
+    pub(crate) fn for_any_server() -> Arc<dyn ServerCertVerifier> {
+        Arc::new(AnyServer { store: Self::new() })
+    }
+
     /// Checks the certificates of clients. Unless one is required, a client may show none.
     pub(super) fn for_clients(
         self,
@@ -147,6 +152,26 @@ macro_rules! signature_methods {
             self.store.algorithms.supported_schemes()
         }
     };
+}
+
+#[derive(Debug)]
+struct AnyServer {
+    store: Truststore,
+}
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _shown: &CertificateDer<'_>,
+        _issuers: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    signature_methods!();
 }
 
 #[derive(Debug)]

@@ -493,7 +493,8 @@ impl Shard {
                 return partition.refuse_gathered(&AppendError::DiskFull, now);
             }
         }
-        if partition.view().tier_status().refuses_writes {
+        let is_outvoted = self.context.cluster.split().is_some_and(|it| it.majority().is_some());
+        if partition.view().tier_status().refuses_writes || is_outvoted {
             partition.refuse_uncritical(&AppendError::Overloaded, now);
         }
         let Some(term) = partition.serving_term() else {

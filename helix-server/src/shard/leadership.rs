@@ -92,6 +92,7 @@ impl Shard {
         self.context.leaders.note_won(group);
         self.leader_updates
             .push((group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync }));
+        self.leave_gap(group);
     }
 
     /// Updates the in-sync replicas, and which leaders are heard: for these groups, and for all that have

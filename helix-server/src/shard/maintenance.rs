@@ -15,6 +15,7 @@ use crate::entry::{Command, ToRaft, ToWal};
 use crate::env::Event;
 use crate::ids::Offset;
 use crate::invariant::impossible;
+use crate::ops::losses::start_before_gap;
 use crate::partition::clean_section::CleanSection;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
@@ -57,6 +58,7 @@ impl Shard {
             self.context.throttle.observe();
             self.trim_history();
             self.delete_disabled_history();
+            self.leave_gaps();
         } else if !self.work.newly_led.is_empty() {
             self.publish_newly_led();
         }
@@ -273,9 +275,14 @@ impl Shard {
         let (dirs, shards) = (Arc::clone(&self.context.dirs), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         let configs = Vec::from_iter(partitions.iter().map(|(view, _)| view.config()));
+        let image = self.context.image.load_full();
         self.context.env.spawn_blocking(move || {
             for ((view, limits), config) in partitions.into_iter().zip(configs) {
-                match limits::log_start(dirs.wal(&view), &view, limits) {
+                let before_gap = |start| {
+                    let start = start_before_gap(image.recoveries().losses_of(view.group), start);
+                    (start > view.log_start()).then_some(start)
+                };
+                match limits::log_start(dirs.wal(&view), &view, limits).map(|it| it.and_then(before_gap)) {
                     // The limits may have been raised while the earlier partitions were read.
                     Ok(Some(log_start)) if view.config() == config => shards.retire(view.group, log_start),
                     Ok(_) => {}

@@ -23,6 +23,7 @@ pub(crate) mod entries;
 mod flush;
 mod force_election;
 pub(crate) mod future_replica;
+mod gaps;
 mod hand_over;
 mod history;
 mod leadership;

@@ -72,6 +72,12 @@ impl Reader {
         let mut found = ready!(self.wanted_page(view, offset))?;
         loop {
             let has_room = slices::take_batches(&found.batches, offset, max_bytes, at_least_one, &mut out);
+            // The page of a gap must stay until the one after it has arrived.
+            if let Some(end) = out.lone_gap_end(offset).filter(|end| view.segments().at(*end).is_some()) {
+                (out, offset) = (Slice::default(), end);
+                found = ready!(self.wanted_page(view, offset))?;
+                continue;
+            }
             if out.cut {
                 self.pages.lock().release(found.key, Instant::now());
                 break;

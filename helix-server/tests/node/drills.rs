@@ -131,16 +131,18 @@ async fn a_later_disaster_gets_the_history_of_production_and_not_that_of_a_drill
     let (production, drill, attach) =
         (store.cluster().await, store.cluster().await, format!("tier attach {}", store.url));
     store.upload(&production, "clicks", "a").await;
-    drill.run(&attach).ok();
+    drill.run(&format!("{attach} --gap 50000000")).ok();
     store.upload(&drill, "clicks", "test test").await;
     store.upload(&production, "clicks", "b").await;
-    store.row("clicks", 3, "drill").await;
+    store.row("clicks", 50_000_003, "drill").await;
     drill.node.end().await;
     production.node.end().await;
     let successor = store.cluster().await;
     let ran = successor.run(&attach);
     assert_has(&ran.errors, "which was a drill");
     assert_eq!(words(&successor, "clicks"), "a b");
+    let loss = &successor.run("topics describe clicks --json").json()[0]["losses"][0];
+    assert!(loss["lost_from"] == 2 && loss["continues_at"].as_i64() > Some(51_000_000), "{loss}");
 }
 
 #[tokio::test]
@@ -194,7 +196,7 @@ async fn a_restored_cluster_attaches_what_it_has_set_aside_and_deletes_it_with_t
     store.upload(&cluster, "clicks", "new").await;
     store.row("payments", 2, "set aside").await;
     let history = store.row("clicks", 3, "set aside").await["history"].as_str().unwrap().to_owned();
-    let attach = format!("tier attach {} --cluster {}", store.url, id(&cluster));
+    let attach = format!("tier attach {} --no-gap --cluster {}", store.url, id(&cluster));
     cluster.run(&format!("{attach} --topic payments")).ok();
     cluster.run(&format!("{attach} --topic clicks --history {history} --as before")).ok();
     let topics = ["payments", "before", "clicks", "views"];

@@ -3,6 +3,7 @@
 mod clients;
 mod coverage;
 mod crowd;
+mod epilogue;
 mod explore;
 mod faults;
 mod fleet;

@@ -8,6 +8,7 @@ mod clients;
 mod coverage;
 mod creation;
 mod crowd;
+mod epilogue;
 mod explore;
 mod faults;
 mod fleet;

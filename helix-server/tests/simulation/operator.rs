@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::clients::call::Nodes;
-use crate::clients::{admin, damaged};
+use crate::clients::{admin, damaged, mover};
 use crate::network::Place;
 use crate::process::Process;
 use crate::world::World;
@@ -107,6 +107,19 @@ impl Operator {
     }
 }
 
+/// Repeats the command on one node until it succeeds, and releases nothing.
+pub(crate) async fn recover(world: &World, place: Place, lost: &[Place]) {
+    loop {
+        let socket = world.machines[place].admin_socket().expect("the node runs");
+        let lost = lost.iter().map(|place| place + 1).collect();
+        let mut command = Command { socket, nodes: world.nodes.clone(), lost, members: vec![place + 1] };
+        if command.follow_plans().await.is_ok() {
+            return;
+        }
+        sleep(ROUND_PAUSE).await;
+    }
+}
+
 struct Command {
     socket: AdminSocket,
     nodes: Nodes,
@@ -119,7 +132,7 @@ impl Command {
     async fn run(mut self) -> bool {
         let outcome = self.follow_plans().await;
         tracing::info!(?outcome, "the operator's command has ended");
-        outcome.is_ok()
+        outcome.is_ok() && timeout(PATIENCE, mover::release_hold(&self.nodes)).await.is_ok()
     }
 
     async fn follow_plans(&mut self) -> Result<(), String> {
@@ -161,6 +174,7 @@ impl Command {
             self.lost.remove(unknown.ok_or(error)?);
         };
         tracing::info!(%plan, "the operator accepts a plan");
+        self.nodes.witness().note_plan(plan["finishes_itself"] == true);
         for partition in partitions(&plan).filter(|it| it["steps"] == json!([])) {
             let group = GroupId(partition["group"].as_u64().expect("a group"));
             self.nodes.witness().announce_loss(group, lost_offsets(&partition["loss"]));

@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::clients::producer::Habits;
 use crate::clients::transactor;
+use crate::epilogue::Epilogue;
 use crate::faults::{self, FAULTS, Fault};
 use crate::fleet::{DIR_SEEDS, Fleet};
 use crate::network::{LinkConditions, Place};
@@ -142,6 +143,7 @@ pub(crate) struct Plan {
     /// During the faults, the operator runs `recover --force` and ignores the plan.
     pub(crate) forces_by_hand: bool,
     pub(crate) disaster: Disaster,
+    pub(crate) epilogue: Option<Epilogue>,
     pub(crate) producers: Vec<Habits>,
     pub(crate) conditions: LinkConditions,
     /// Mean pause between two faults, in ms.
@@ -240,6 +242,7 @@ impl Plan {
             shrinking,
             forces_by_hand: seed % 5 == 2,
             disaster: Disaster::new(seed),
+            epilogue: Epilogue::of(seed),
             faults: swarm::thin_out(seed, focus, faults::weights(focus, has_few, shrinking)),
             few_replicas: has_few
                 .then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 }),

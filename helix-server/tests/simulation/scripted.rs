@@ -18,6 +18,7 @@ mod moves;
 mod pairs;
 mod power_failures;
 mod quiet_nodes;
+mod recoveries;
 mod restores;
 mod returning_dirs;
 mod scaling;

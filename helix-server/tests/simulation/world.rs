@@ -406,6 +406,12 @@ async fn run_phases(
     if let Some(visitors) = visitors.filter(|_| world.witness.verdict().is_none()) {
         visitors.judge_ages().await?;
     }
+    // Both parts of a split cluster would use the store.
+    let is_fit =
+        world.witness.verdict().is_none() && world.members().count() >= 3 && plan.extras.store.is_none();
+    if let Some(epilogue) = plan.epilogue.filter(|_| is_fit) {
+        return epilogue.run(world).await;
+    }
     tokio::time::timeout(RECOVERY_TIMEOUT, empty_store(world, faults))
         .await
         .map_err(|_| "objects remain after their topics were deleted".to_owned())
@@ -527,6 +533,7 @@ async fn settle(
         let is_whole = clients
             .unfinished(ledger)
             .and_then(|()| faults.has_replaced_machines())
+            .and_then(|()| world.has_regained_replicas())
             .and_then(|()| world.is_still())
             .and_then(|()| world.witness.agreement())
             .and_then(|()| world.has_members(1))

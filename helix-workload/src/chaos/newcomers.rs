@@ -92,7 +92,7 @@ impl Newcomers {
             let (partition, offset) = delivery.map_err(|_| format!("a record waits after {DEADLINE:?}"))?;
             let offset = offset.map_err(|error| format!("{partition:?}: {error}"))?;
             let expected = self.ends.insert(partition.clone(), offset + 1).unwrap_or(0);
-            if offset != expected && !(offset == 0 && may_lose(&partition.0, wiped)) {
+            if offset != expected && !(offset > expected && may_lose(&partition.0, wiped)) {
                 return Err(format!("{partition:?}: the record has offset {offset} instead of {expected}"));
             }
         }

@@ -39,12 +39,12 @@ fn append_everywhere(bootstrap: &str, topic: &str, value: &str, expected: &mut C
     }
     producer.flush(STEP_DEADLINE).or_panic();
 
-    let range_of = |(partition, values): (&i32, &Vec<String>)| Range {
-        partition: *partition,
-        start: 0,
-        end: values.len() as u64,
+    // A partition with a loss continues after a gap.
+    let range_of = |partition: &i32| {
+        let (_, end) = producer.client().fetch_watermarks(topic, *partition, DEADLINE).or_panic();
+        Range { partition: *partition, start: 0, end: end.cast_unsigned() }
     };
-    let (ranges, mut found) = (Vec::from_iter(expected.iter().map(range_of)), Contents::new());
+    let (ranges, mut found) = (Vec::from_iter(expected.keys().map(range_of)), Contents::new());
     let collect = |partition, _, value: &[u8]| {
         found.entry(partition).or_default().push(String::from_utf8_lossy(value).into_owned());
     };

@@ -61,7 +61,7 @@ pub(crate) fn prepare_cluster(name: &str, nodes: u32, settings: &[(&str, &str)])
 }
 
 /// The feature level with which a new cluster begins.
-const NEWEST_LEVEL: f64 = 25.0;
+const NEWEST_LEVEL: f64 = 26.0;
 
 /// Waits until every node of a new cluster writes the newest formats.
 pub(crate) fn await_newest_level(cluster: &Cluster) {

@@ -2,6 +2,7 @@
 
 mod choose;
 mod copy;
+mod gaps;
 mod history;
 mod list;
 mod metrics;

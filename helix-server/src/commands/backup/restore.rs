@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 
 use super::choose::Chosen;
+use super::gaps::GapPlan;
 use super::history::HistoryArgs;
 use super::space::{self, Demand};
 use super::stage::Stage;
@@ -16,6 +17,7 @@ use crate::backup::manifest::Manifest;
 use crate::backup::offsets::Target;
 use crate::commands::connection::ConnectionArgs;
 use crate::commands::failure::Failure;
+use crate::commands::gaps::GapArgs;
 use crate::commands::mirror::{own_config, warn_of_pins};
 use crate::commands::output::{Change, Output, counted, warn};
 use crate::commands::progress::{StatusLine, showing};
@@ -78,6 +80,8 @@ pub(super) struct RestoreArgs {
     #[arg(long, conflicts_with = "topic")]
     repeat_rights: bool,
     #[command(flatten)]
+    gap: GapArgs,
+    #[command(flatten)]
     history: HistoryArgs,
 }
 
@@ -116,6 +120,7 @@ impl RestoreArgs {
         choices.iter_mut().zip(&self.name).for_each(|(choice, name)| choice.name.clone_from(name));
         put_schemas_first(&mut choices, &manifest, &listing);
         self.check(site, &listing, &manifest).await?;
+        let gaps = GapPlan::of(self.gap.possible(site).await?, &mut catalog).await?;
         let history = self.history.find(site, &listing, &manifest, &mut choices).await?;
         widen_begun(&mut choices, &listing);
         for choice in choices.iter_mut().filter(|it| !it.is_registry()) {
@@ -137,17 +142,27 @@ impl RestoreArgs {
                 .complete(site, choices.iter().filter(|it| !faults.contains_key(&it.name)).collect())
                 .await?;
         }
+        if self.dry_run {
+            changes.extend(
+                choices
+                    .iter()
+                    .filter(|it| !listing.topics.contains_key(&it.name))
+                    .filter_map(|it| gaps.preview(it)),
+            );
+        }
         // No topic takes records before its schemas are back.
         let mut has_schemas = faults.get(SCHEMAS_TOPIC).is_none_or(|it| it != NOT_ADOPTED);
         for part in begun.chunk_by(|one, _| one.name != SCHEMAS_TOPIC) {
             let finish = async |site: &mut Site, choice: &Choice, target: &Target<'_>| {
                 has_schemas.then_some(()).ok_or(NO_SCHEMAS)?;
-                self.finish(site, choice, target).await?;
+                self.finish(site, choice, target, &gaps).await?;
                 adopt(registry, choice).await
             };
             for (choice, outcome) in copy::topics(site, store, part, &finish).await {
                 match outcome {
-                    Ok(()) => changes.push(change(choice, "restored")),
+                    Ok(()) => {
+                        changes.extend([change(choice, "restored")].into_iter().chain(gaps.left(choice)));
+                    }
                     Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
                 }
             }
@@ -260,7 +275,10 @@ impl RestoreArgs {
                 {
                     faults.insert(choice.name.clone(), NOT_ADOPTED.to_owned());
                 }
-                Ok(false) => changes.push(change(choice, "was restored before")),
+                Ok(false) => {
+                    self.gap.warn_if_unused(&choice.name);
+                    changes.push(change(choice, "was restored before"));
+                }
                 Err(fault) if choice.is_registry() => {
                     let advice = if fault == EXISTS { OTHER_SCHEMAS } else { &fault };
                     return Err(format!("no topic was restored, because of {SCHEMAS_TOPIC}: {advice}").into());
@@ -320,7 +338,13 @@ impl RestoreArgs {
     }
 
     /// Promotes the mirror, and waits until it takes records.
-    async fn finish(&self, site: &mut Site, choice: &Choice, target: &Target<'_>) -> Result<(), String> {
+    async fn finish(
+        &self,
+        site: &mut Site,
+        choice: &Choice,
+        target: &Target<'_>,
+        gaps: &GapPlan,
+    ) -> Result<(), String> {
         let name = &choice.name;
         if choice.topic.chain.saved_ms().is_none() {
             return Err(format!(
@@ -343,7 +367,8 @@ impl RestoreArgs {
             // Much time may have passed since it was filled.
             if fill::is_whole(site, &listing, choice, false).await {
                 let pins = pins::of_mirrors(site, &listing, &[name]).await?;
-                topics::promote(site, name, target.id, &pins[name]).await?;
+                let gaps = gaps.after(site, &listing, choice).await?;
+                topics::promote(site, &[(name, target.id)], &pins, &gaps, false).await?;
                 warn_of_pins(&pins);
                 listing = site.listing_of(Some(name)).await?;
             }

@@ -13,6 +13,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
 use crate::config::tiering::is_true;
 use crate::config::topic::ISR_SHRINK;
+use crate::ids::NodeId;
 use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +29,8 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     let state = State::read(cluster).await?;
     let conditions = cluster.conditions().await;
     let found = conditions.as_ref().ok().and_then(Option::as_deref);
-    let problems = problems(&state, found.unwrap_or_default(), &isr_rules(cluster, &state).await);
+    let mut problems = of_nodes(cluster, &state).await;
+    problems.extend(self::problems(&state, found.unwrap_or_default(), &isr_rules(cluster, &state).await));
     let verdict = problems.iter().map(|(verdict, _)| *verdict).max().unwrap_or(Verdict::Healthy);
     let word = format!("{verdict:?}").to_lowercase();
     let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
@@ -94,8 +96,7 @@ fn problems(
     conditions: &[Finding],
     rules: &BTreeMap<String, IsrRule>,
 ) -> Vec<(Verdict, String)> {
-    let mut problems: Vec<_> =
-        state.nodes.iter().filter_map(of_node).map(|text| (Verdict::Degraded, text)).collect();
+    let mut problems = Vec::new();
     let verdict_of = |it: &Finding| match it.is(Condition::LoneReplicaWaits) {
         true => Verdict::Unavailable,
         false => Verdict::Degraded,
@@ -141,9 +142,21 @@ fn is_held_up(partition: &Partition, conditions: &[Finding], is_lone: bool) -> b
             && 2 * storing(&partition.in_sync) <= replicas)
 }
 
-fn of_node(Node { id, address, state, .. }: &Node) -> Option<String> {
+async fn of_nodes(cluster: &mut Cluster, state: &State) -> Vec<(Verdict, String)> {
+    let has_down = state.nodes.iter().any(|node| node.state == NodeState::Down);
+    let report = if has_down { cluster.recovery_report().await.ok().flatten() } else { None };
+    let with_new_disks = report.unwrap_or_default().with_new_disks;
+    let problems =
+        state.nodes.iter().filter_map(|node| of_node(node, with_new_disks.contains(&NodeId(node.id))));
+    problems.map(|text| (Verdict::Degraded, text)).collect()
+}
+
+fn of_node(Node { id, address, state, .. }: &Node, has_new_disk: bool) -> Option<String> {
     let problem = match state {
         NodeState::Up => return None,
+        NodeState::Down if has_new_disk => {
+            "runs with a new disk, which has not joined yet. Mount its former disk, if that still exists"
+        }
         NodeState::Down => "is down. Start it, and stop no other node meanwhile",
         NodeState::Unreachable => {
             "does not respond, although the cluster counts it as up. Check it and the network"
@@ -178,7 +191,7 @@ mod tests {
         let worst = |found: &[Finding], rule| {
             problems(&state, found, &[("t".to_owned(), rule)].into()).into_iter().map(|it| it.0).max()
         };
-        let stalled = [Condition::DiskStalled.found(crate::ids::NodeId(2), "")];
+        let stalled = [Condition::DiskStalled.found(NodeId(2), "")];
         assert_eq!(worst(&stalled, (1, Some(true))), Some(Verdict::Degraded));
         assert_eq!(worst(&stalled, (1, None)), Some(Verdict::Unavailable));
         assert_eq!(worst(&[], (1, Some(false))), Some(Verdict::Unavailable));

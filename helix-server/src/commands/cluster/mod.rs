@@ -5,6 +5,7 @@ mod elect_leaders;
 mod health;
 mod raise_level;
 mod recover;
+mod release;
 mod reset_connection_limits;
 mod state;
 
@@ -35,6 +36,8 @@ enum Action {
     /// Show how partitions without a leader can continue, and what that loses. Run it on the machine of one
     /// node
     Recover(recover::RecoverArgs),
+    /// Show what retention and compaction would delete after a recovery of the metadata, and let them continue
+    Release(release::ReleaseArgs),
     /// Undo a lock-out: remove the stored limits on connections, and all bans. Run it on the machine of one
     /// node
     ResetConnectionLimits(reset_connection_limits::ResetConnectionLimitsArgs),
@@ -59,7 +62,8 @@ impl ClusterArgs {
                     "this command asks a node on this machine: use --data-dir or --http instead of --bootstrap",
                 ))
             }
-            Some(Action::Recover(args)) => args.run(&mut output).await,
+            Some(Action::Recover(args)) => args.run(self.connection.settings().ok(), &mut output).await,
+            Some(Action::Release(args)) => args.run(&mut connect().await?, &mut output).await,
             Some(Action::ResetConnectionLimits(args)) => args.run(&mut output),
         }
     }

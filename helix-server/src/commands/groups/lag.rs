@@ -6,6 +6,7 @@ use super::members::{self, GroupState};
 use crate::client::cluster::Cluster;
 use crate::client::committed;
 use crate::client::error::ClientError;
+use crate::client::losses::Losses;
 use crate::client::offsets::Offsets;
 use crate::client::share_offsets::{self, Backlogs};
 use crate::client::topics::{Topic, TopicPartition, exists};
@@ -57,6 +58,7 @@ pub(super) struct Extents {
     pub(super) ends: Offsets,
     /// After the last records. Only markers and aborted records follow.
     records_ends: Offsets,
+    losses: Losses,
 }
 
 impl Extents {
@@ -79,7 +81,13 @@ impl Extents {
             .await
             .map_err(|error| errors.push(error))
             .unwrap_or_default();
-        Self { starts, ends, records_ends }
+        let losses = cluster.losses(&Vec::from_iter(ends.keys().cloned())).await;
+        Self {
+            starts,
+            ends,
+            records_ends,
+            losses: losses.map_err(|error| errors.push(error)).unwrap_or_default(),
+        }
     }
 
     /// The lag in each partition whose limits are known.
@@ -89,7 +97,12 @@ impl Extents {
             .filter_map(|(key, from)| {
                 Some((
                     key.clone(),
-                    Backlog::lag(group.backlogs.get(key).copied(), from, *self.records_ends.get(key)?),
+                    Backlog::lag(
+                        group.backlogs.get(key).copied(),
+                        from,
+                        *self.records_ends.get(key)?,
+                        self.losses.of(key),
+                    ),
                 ))
             })
             .collect_map()

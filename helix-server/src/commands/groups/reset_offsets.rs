@@ -8,6 +8,7 @@ use clap::{ArgGroup, Args};
 use super::{list, members};
 use crate::client::cluster::Cluster;
 use crate::client::committed;
+use crate::client::losses::Losses;
 use crate::client::offsets::Offsets;
 use crate::client::share_offsets;
 use crate::client::topics::{TopicPartition, exists, partition_list};
@@ -17,6 +18,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::position::{Position, limits_now};
 use crate::commands::table::Table;
+use crate::ops::losses;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 #[command(group = ArgGroup::new("where").args(["to", "shift"]).required(true))]
@@ -78,7 +80,12 @@ impl ResetOffsetsArgs {
         Failure::because(meaning, &errors)?;
         let wanted = match (self.to, self.shift) {
             (Some(position), _) => position.offsets(cluster, &partitions, &first, &next).await?,
-            (None, shift) => shifted(&partitions, &committed, shift.unwrap_or_default())?,
+            (None, shift) => shifted(
+                &partitions,
+                &committed,
+                &cluster.losses(&partitions).await?,
+                shift.unwrap_or_default(),
+            )?,
         };
         let new = within(wanted.clone(), &first, &next);
         warn_of_limits(&wanted, &new);
@@ -147,13 +154,18 @@ fn warn_of_limits(wanted: &Offsets, new: &Offsets) {
 }
 
 /// Moves all offsets by the same number of records.
-fn shifted(partitions: &[TopicPartition], committed: &Offsets, shift: i64) -> Result<Offsets, Failure> {
+fn shifted(
+    partitions: &[TopicPartition],
+    committed: &Offsets,
+    lost: &Losses,
+    shift: i64,
+) -> Result<Offsets, Failure> {
     let moved = partitions.iter().map(|partition| {
         let from = committed.get(partition).ok_or_else(|| {
             let (topic, index) = partition;
             Failure::new(format!("the group has no offset for partition {index} of {topic}: use --to"))
         })?;
-        Ok((partition.clone(), from.saturating_add(shift)))
+        Ok((partition.clone(), losses::shifted(lost.of(partition), *from, shift)))
     });
     moved.collect()
 }
@@ -180,10 +192,12 @@ mod tests {
         let committed = offsets(&[5, 90, 50]);
         let partitions: Vec<TopicPartition> = committed.keys().cloned().collect();
         let (first, next) = (offsets(&[10, 0, 0]), offsets(&[100, 100, 100]));
-        let moved = |shift| within(shifted(&partitions, &committed, shift).unwrap(), &first, &next);
+        let moved = |shift| {
+            within(shifted(&partitions, &committed, &Losses::default(), shift).unwrap(), &first, &next)
+        };
         assert_eq!(moved(20), offsets(&[25, 100, 70]));
         assert_eq!(moved(-60), offsets(&[10, 30, 0]));
-        assert!(shifted(&[("other".to_owned(), 0)], &committed, 1).is_err());
+        assert!(shifted(&[("other".to_owned(), 0)], &committed, &Losses::default(), 1).is_err());
     }
 
     #[test]

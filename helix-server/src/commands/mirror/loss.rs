@@ -1,15 +1,23 @@
 //! What the copiers knew last about some mirrors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::commands::gaps;
 use crate::commands::output::counted;
 use crate::commands::selection::Selection;
 use crate::commands::time::{self, now_ms};
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::age::seconds_between;
 use crate::mirror::listing::Listing;
+use crate::mirror::offsets::highest_commits;
 use crate::mirror::report::{self, Report, Scope};
 use crate::mirror::site::Site;
+use crate::ops::losses::Gaps;
+use crate::ops::recovery_plan::Gap;
 use crate::ordered::OrderBy;
+use crate::recovery::gap_rules::Known;
+
+const NO_END: &str = "Start the nodes that are down, name other topics, or add --no-gap";
 
 pub(super) struct LastKnown {
     /// The newest one of each mirror, with the topic that holds it.
@@ -48,6 +56,38 @@ impl LastKnown {
     /// All these mirrors have the records that their sources had at this time.
     pub(super) fn complete_ms(&self) -> Option<i64> {
         self.reports.iter().map(|(_, it)| it.complete_ms).min().flatten().filter(|_| self.unknown.is_empty())
+    }
+
+    /// The gaps of those topics that are still mirrors. Only the registry reads its topic.
+    pub(super) async fn gaps(
+        &self,
+        helix: &mut Site,
+        listing: &Listing,
+        names: &BTreeSet<String>,
+        wanted: Option<Gap>,
+    ) -> Result<BTreeMap<String, Gaps>, String> {
+        let Some(wanted) = wanted else { return Ok(BTreeMap::new()) };
+        let is_due = |name: &&String| listing.topics[*name].source.is_some() && *name != SCHEMAS_TOPIC;
+        let mirrors = Vec::from_iter(names.iter().filter(is_due));
+        let lag = self.reports.iter().filter_map(|(_, it)| it.lag).max().unwrap_or(0);
+        let (commits, mut all) = (highest_commits(helix, listing).await, BTreeMap::new());
+        for (name, partitions) in gaps::of_mirrors(helix, listing, &mirrors, self.complete_ms(), None).await {
+            let gap = |(index, mut known): (i32, Known)| {
+                known.offsets.push(known.from.saturating_add(lag));
+                known.offsets.extend(commits.get(&(name.clone(), index)));
+                gaps::after(&known, wanted)
+            };
+            match partitions {
+                Ok(partitions) => drop(all.insert(name.clone(), (0..).zip(partitions).map(gap).collect())),
+                Err(_) if wanted == Gap::Declined => {}
+                Err(error) => {
+                    return Err(format!(
+                        "nothing was promoted, because the end of {name} is unknown: {error}. {NO_END}"
+                    ));
+                }
+            }
+        }
+        Ok(all)
     }
 
     pub(super) fn lines(&self) -> Vec<String> {

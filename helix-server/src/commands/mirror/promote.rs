@@ -1,6 +1,6 @@
 //! `mirror promote`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::{caveats, expiry, readiness};
 use crate::client::topics::unknown;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
+use crate::commands::gaps::{self, GapArgs};
 use crate::commands::output::{Output, Warnings, counted, warn};
 use crate::commands::progress::StatusLine;
 use crate::commands::time::{self, parse_duration};
@@ -27,6 +28,7 @@ use crate::mirror::lookups::{Lookup, Reports};
 use crate::mirror::offsets::with_own_commits;
 use crate::mirror::site::{Site, Sites};
 use crate::mirror::survey::State;
+use crate::ops::recovery_plan::Gap;
 
 /// How long the source must not change.
 const STANDSTILL: Duration = Duration::from_secs(5);
@@ -50,10 +52,12 @@ pub(super) struct PromoteArgs {
     /// Promote although retention then deletes records that a group has not read
     #[arg(long)]
     allow_expiry: bool,
-    /// Fail over without contacting the source. Records that were not copied are lost, and their offsets are
-    /// reused
+    /// Fail over without contacting the source. Records that were not copied are lost, and each partition
+    /// continues after a gap
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    gap: GapArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -69,6 +73,9 @@ impl PromoteArgs {
     pub(super) async fn run(&self, clusters: &Clusters, output: &mut Output) -> Result<(), Failure> {
         if self.force {
             return self.force(&mut clusters.helix()?, output).await;
+        }
+        if self.gap.wanted() != Gap::default() {
+            return Err(Failure::new("--gap and --no-gap need --force: without it, nothing is lost"));
         }
         let mut sites = clusters.sites_for(&self.topics)?;
         let listings = sites.listings().await?;
@@ -113,7 +120,7 @@ impl PromoteArgs {
         }
         let ready = Box::pin(self.wait(&mut sites, &mut watch)).await?;
         self.check_unread(&mut sites.helix, &ready, &names).await?;
-        promote(&mut sites.helix, &ready.listings.helix, &names, output).await?;
+        promote(&mut sites.helix, &ready.listings.helix, &names, &BTreeMap::new(), output).await?;
         Failure::because("some topics were not promoted", &skipped)?;
         Failure::because("an earlier promotion has left records in the source", &stranded)
     }
@@ -193,14 +200,26 @@ impl PromoteArgs {
                 "the mirrors have several sources, and --force asks none: name the topics",
             ));
         }
-        LastKnown::of(helix, &listing, names.clone()).await.lines().iter().for_each(|it| warn(it));
+        let last = LastKnown::of(helix, &listing, names.clone()).await;
+        last.lines().iter().for_each(|it| warn(it));
+        names
+            .iter()
+            .filter(|name| listing.topics[*name].source.is_none())
+            .for_each(|it| self.gap.warn_if_unused(it));
+        let wanted = self.gap.possible(helix).await?;
+        let planned = last.gaps(helix, &listing, &names, wanted).await?;
         warn_of_doubts(helix, &listing, &names).await;
         consequences(helix, &listing, &names).await.iter().for_each(|it| warn(it));
         self.confirmation.ask(&format!(
-            "This ends the copying of {} for good. What the mirrors lack is lost.",
-            counted(names.len(), "topic")
+            "This ends the copying of {} for good. What the mirrors lack is lost.{}",
+            counted(names.len(), "topic"),
+            gaps::describe(&Vec::from_iter(planned.into_values().flatten()))
+                .map(|it| format!(" Offsets: {it}."))
+                .unwrap_or_default()
         ))?;
-        promote(helix, &listing, &names, output).await
+        // A copier may have added records during the question.
+        let gaps = last.gaps(helix, &listing, &names, wanted).await?;
+        promote(helix, &listing, &names, &gaps, output).await
     }
 }
 

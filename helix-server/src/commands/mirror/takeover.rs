@@ -11,10 +11,11 @@ use crate::commands::schemas::api::Api;
 use crate::commands::table::Table;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::listing::Listing;
-use crate::mirror::lookups::{Lookup, Reports};
+use crate::mirror::lookups::{Bound, Lookup, Reports};
 use crate::mirror::pins::{self, Pins};
 use crate::mirror::site::Site;
 use crate::mirror::{report, standby, topics};
+use crate::ops::losses::Gaps;
 
 const NOT_ADOPTED: &str = "Helix's registry takes no changes until you run `helix-server schemas adopt`";
 
@@ -23,6 +24,7 @@ pub(super) async fn promote(
     helix: &mut Site,
     listing: &Listing,
     names: &BTreeSet<String>,
+    gaps: &BTreeMap<String, Gaps>,
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut mirrors = Vec::new();
@@ -36,7 +38,7 @@ pub(super) async fn promote(
     let pins = pins::of_mirrors(helix, listing, &Vec::from_iter(mirrors.iter().map(|(name, _)| *name)))
         .await
         .map_err(|error| format!("nothing was promoted: {error}"))?;
-    topics::promote_all(helix, &mirrors, &pins, true)
+    topics::promote(helix, &mirrors, &pins, gaps, true)
         .await
         .map_err(|error| format!("nothing was promoted: {error}"))?;
     if let Some(cluster_id) = ended_source(helix, listing, names).await {
@@ -47,7 +49,7 @@ pub(super) async fn promote(
     hand_over_reports(helix, listing, names)
         .await
         .unwrap_or_else(|error| warn(&format!("the other mirrors lose the copier's last report: {error}")));
-    topics::promote_all(helix, &mirrors, &pins, false)
+    topics::promote(helix, &mirrors, &pins, gaps, false)
         .await
         .map_err(|error| format!("{error}; run this again to promote the rest"))?;
     warn_of_pins(&pins);
@@ -135,10 +137,18 @@ async fn show_ends(
         };
         let waiting = partitions.iter().find(|it| end(it).is_none());
         if waiting.is_none() || retry.is_over() {
-            let mut table = Table::new(&["topic", "partition", "state", "end"]);
-            partitions.iter().for_each(|it| {
-                table.row([it.0.as_str().into(), it.1.into(), "promoted".into(), end(it).into()]);
-            });
+            let nexts = Bound::HighWatermark.at(helix, &listing, &partitions).await;
+            let mut table = Table::new(&["topic", "partition", "state", "end", "next_offset"]);
+            for it in &partitions {
+                let next = nexts.of(it).ok().copied();
+                table.row([
+                    it.0.as_str().into(),
+                    it.1.into(),
+                    "promoted".into(),
+                    end(it).into(),
+                    next.into(),
+                ]);
+            }
             output.table(&table)?;
             let waiting = waiting.map(|(topic, index)| {
                 format!("{topic}-{index} has no leader: start the nodes that are down")

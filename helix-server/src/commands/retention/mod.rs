@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::confirm::Confirmation;
 use super::failure::Failure;
-use super::output::counted;
+use super::output::{counted, warn};
 use super::position::limits_now;
 use super::time;
 use super::topics::list::{Sizes, sizes};
@@ -17,6 +17,7 @@ use crate::client::offsets::Isolation;
 use crate::client::topics::Topic;
 use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion, deletion_needs_level, is_true};
 use crate::levels::{HELIX_VERSION, Level};
+use crate::ops::losses::in_gaps;
 use crate::ops::tier_report::{DescribedTier, TIER_TAG};
 use crate::ordered::CollectOrdered;
 pub(super) use expiry::Expiry;
@@ -66,6 +67,37 @@ pub(super) async fn confirm(
     }
     previews.extend(hidden_losses(&of_broker, resource, changes).filter(|_| is_default));
     if previews.is_empty() { Ok(()) } else { confirmation.ask(&previews.concat()) }
+}
+
+/// Says that a change of retention or compaction has no effect yet.
+pub(super) async fn warn_of_hold(cluster: &mut Cluster, changes: &Changes) {
+    if policy::is_affected(changes) && cluster.is_holding().await.is_ok_and(|it| it) {
+        warn("since the recovery, retention and compaction wait for `helix-server cluster release`");
+    }
+}
+
+/// What retention and compaction would remove now from these topics, in lines by topic.
+pub(super) async fn by_present_settings(
+    cluster: &mut Cluster,
+    names: &[String],
+) -> Result<BTreeMap<String, String>, Failure> {
+    let hidden = "You may not see its settings, so it can lose records.\n";
+    let (mut all, mut sizes) =
+        (BTreeMap::from_iter(names.iter().map(|it| (it.clone(), hidden.to_owned()))), None);
+    for topic in cluster.all_topics().await? {
+        let configs = if all.contains_key(&topic.name) {
+            cluster.visible_configs(&topic.name).await
+        } else {
+            Vec::new()
+        };
+        if !configs.is_empty() {
+            let policy = Policy::of(&configs);
+            let lines = losses(cluster, &topic, &Policy::keeping_all().removals(&policy), &mut sizes).await;
+            all.insert(topic.name, if lines.is_empty() { lines } else { policy.limits() + &lines });
+        }
+    }
+    all.retain(|_, lines| !lines.is_empty());
+    Ok(all)
 }
 
 /// Refuses a deletion of history below its level. During an upgrade, the change may go to a node of 0.4.0,
@@ -130,7 +162,10 @@ async fn losses(
     }
     let partitions = Vec::from_iter(topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
     let (first, next, mut errors) = limits_now(cluster, &partitions).await;
-    let span = |(key, end): (_, &i64)| first.get(key).map_or(0, |first| (end - first).max(0));
+    let lost = cluster.losses(&partitions).await.map_err(|error| errors.push(error)).unwrap_or_default();
+    let records =
+        |key, offsets: std::ops::Range<i64>| offsets.end - offsets.start - in_gaps(lost.of(key), &offsets);
+    let span = |(key, end): (_, &i64)| first.get(key).map_or(0, |first| records(key, *first..*end).max(0));
     let (all, mut lines) = (next.iter().map(span).sum::<i64>(), Vec::new());
     for removal in removals.iter().filter(|_| all > 0) {
         lines.extend(match *removal {

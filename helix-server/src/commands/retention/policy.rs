@@ -40,6 +40,10 @@ impl Policy {
         Self(SETTINGS.map(|names| in_force(configs, names)))
     }
 
+    pub(super) fn keeping_all() -> Self {
+        Self(["delete", "-1", "-1", "-1", "-1"].map(|value| Some(value.to_owned())))
+    }
+
     /// `of_broker` has the retention in minutes or hours, which a topic's synonyms may lack.
     pub(super) fn after(
         configs: &[Config],
@@ -104,6 +108,19 @@ impl Policy {
         let mut all = Vec::from_iter(all.into_iter().flatten());
         all.dedup();
         all
+    }
+
+    /// A line with the settings that decide what goes.
+    pub(super) fn limits(&self) -> String {
+        let set = SETTINGS
+            .iter()
+            .zip(&self.0)
+            .take(3)
+            .filter_map(|(names, value)| Some((names[0], value.as_ref()?)));
+        let all = set
+            .filter(|(_, value)| *value != "-1")
+            .map(|(name, value)| format!("{name} is {}", spelled(name, value)));
+        format!("  {}\n", Vec::from_iter(all).join(", "))
     }
 
     /// A line for each setting that differs.

@@ -13,6 +13,7 @@ use super::{catalog, holes};
 use crate::client::retry::Retry;
 use crate::commands::connection::ConnectionArgs;
 use crate::commands::failure::Failure;
+use crate::commands::gaps::{self, GapArgs};
 use crate::commands::mirror::own_config;
 use crate::commands::output::{Output, counted, warn};
 use crate::commands::progress::StatusLine;
@@ -26,6 +27,7 @@ use crate::mirror::lookups::{Bound, Lookup};
 use crate::mirror::settings::Values;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, topics};
+use crate::ops::losses::{GAPS_TAG, Gaps};
 use crate::ops::tier_report::{ATTACH_TAG, FORGOTTEN_TAG};
 use crate::ordered::CollectOrdered;
 use crate::store::Store;
@@ -73,6 +75,8 @@ pub(super) struct AttachArgs {
     /// Take over from the cluster with this id although it may still run; can be repeated
     #[arg(long, value_name = "ID", requires = "take_over")]
     override_owner: Vec<ClusterId>,
+    #[command(flatten)]
+    gap: GapArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -100,15 +104,25 @@ impl AttachArgs {
         let lacking = self.look_for_holes(&store, &listing, &mut found).await?;
         let own = catalog::of_cluster(&store, claimant.owner.cluster, |it| !is_unknown(it)).await?;
         let (own, mut line) = (own.iter().map(|it| (it.topic.id, it)).collect_map(), StatusLine::late());
-        let (mut done, mut faults) = (Vec::new(), Vec::new());
+        let (mut done, mut faults, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        let (wanted, successors) = (self.gap.possible(site).await?, catalog::others(&store, &found).await?);
         for (it, lacking) in found.iter().zip(lacking) {
             let name = &it.topic.name;
             line.show(&format!("creating {name}"));
+            let gaps = wanted
+                .map(|gap| it.known(&successors, time::now_ms()).map(|it| gaps::after(&it, gap)).collect());
             let outcome = match listing.topics.get(name) {
-                Some(here) => compare(own.get(&here.id).copied(), it).map(|()| "attached before"),
+                Some(here) => compare(own.get(&here.id).copied(), it)
+                    .map(|()| "attached before")
+                    .inspect(|_| self.gap.warn_if_unused(name)),
                 None => self
-                    .create(site, it, lacking)
+                    .create(site, it, lacking, gaps.as_ref())
                     .await
+                    .inspect(|()| {
+                        notes.extend(
+                            gaps.as_ref().and_then(gaps::describe).map(|it| format!("topic {name}: {it}")),
+                        );
+                    })
                     .map(|()| if self.dry_run { "would be attached" } else { "attached" }),
             };
             match outcome {
@@ -117,6 +131,7 @@ impl AttachArgs {
             }
         }
         drop(line);
+        notes.iter().for_each(|it| warn(it));
         if !self.config.is_empty() && done.iter().any(|(it, _)| listing.topics.contains_key(&it.topic.name)) {
             warn("--config changes no topic that was attached before: use `helix-server configs set`");
         }
@@ -184,9 +199,7 @@ impl AttachArgs {
                 (None, _) | (_, AtHole::Refuse) => {}
                 (Some(text), AtHole::Keep) => warn(&format!("topic {name}: {text}. Consumers stop there")),
                 (Some(text), AtHole::End) => {
-                    warn(&format!(
-                        "topic {name}: {text}. Its history ends there, and new records get those offsets"
-                    ));
+                    warn(&format!("topic {name}: {text}. Its history ends there"));
                     holes.cut(it);
                 }
             }
@@ -195,7 +208,13 @@ impl AttachArgs {
         Ok(refusals)
     }
 
-    async fn create(&self, site: &mut Site, found: &Found, lacking: Option<String>) -> Result<(), String> {
+    async fn create(
+        &self,
+        site: &mut Site,
+        found: &Found,
+        lacking: Option<String>,
+        gaps: Option<&Gaps>,
+    ) -> Result<(), String> {
         let Found { topic, partitions, .. } = found;
         if let Standing::Continued(successor) = found.standing
             && successor != found.cluster
@@ -225,6 +244,7 @@ impl AttachArgs {
         let mut new = topics::creatable(&topic.name, String::new(), configs, history.len())
             .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor))
             .with_unknown_tagged_field(ATTACH_TAG, versioned::encode(&history).into());
+        new.unknown_tagged_fields.extend(gaps.map(|it| (GAPS_TAG, versioned::encode(it).into())));
         new.configs.retain(|it| it.name.as_str() != MIRROR);
         let response = site.any(&topics::creation(self.dry_run).with_topics(vec![new]), 5..=7).await?;
         if response.topics.iter().any(|it| it.error_code == ResponseError::TopicAlreadyExists.code()) {

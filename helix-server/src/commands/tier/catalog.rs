@@ -75,3 +75,14 @@ pub(super) async fn of_cluster(
     }
     Ok(found::assemble(cluster, all))
 }
+
+/// The topics of all clusters but those of `found`. They may have continued its histories.
+pub(super) async fn others(store: &Store, found: &[Found]) -> Result<Vec<Found>, String> {
+    let mut all = Vec::new();
+    for cluster in store.folders("").await?.iter().filter_map(|it| it.parse().ok()) {
+        if found.iter().all(|it| it.cluster != cluster) {
+            all.extend(of_cluster(store, cluster, |_| true).await?);
+        }
+    }
+    Ok(all)
+}

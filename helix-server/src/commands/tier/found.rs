@@ -8,6 +8,7 @@ use crate::controller::attachments::{Attachment, Folder};
 use crate::ids::ClusterId;
 use crate::ordered::OrderBy;
 use crate::partition::history::History;
+use crate::recovery::gap_rules::{Known, PERIODS_MS, Pace};
 use crate::tier::description::Topic;
 
 /// The history of a topic.
@@ -33,6 +34,10 @@ pub(crate) struct Part {
     pub(crate) bytes: u64,
     pub(super) newest_ms: Option<i64>,
     pub(crate) attachment: Attachment,
+    /// Where it ends if no object is missing.
+    described_end: i64,
+    /// See [`Pace::counts`].
+    newest_counts: [i64; 3],
 }
 
 pub(super) struct Described {
@@ -44,13 +49,29 @@ pub(super) struct Described {
 
 impl Part {
     pub(super) fn of(folder: Folder, attachment: Attachment, history: &History) -> Self {
+        let newest_ms = history.segments.iter().map(|it| it.written_ms).max();
+        let count = |period_ms: i64| {
+            let newest = history
+                .segments
+                .iter()
+                .filter(|it| Some(it.written_ms.saturating_add(period_ms)) > newest_ms);
+            // The offsets of an earlier gap have no bytes.
+            newest.map(|it| (it.end - it.start).min(it.bytes.cast_signed())).sum()
+        };
         Self {
+            described_end: attachment.end(),
+            newest_counts: PERIODS_MS.map(count),
             folder,
             start: history.log_start,
             bytes: history.segments.iter().map(|it| it.bytes).sum(),
-            newest_ms: history.segments.iter().map(|it| it.written_ms).max(),
+            newest_ms,
             attachment,
         }
+    }
+
+    /// Lets it end where `before` does.
+    pub(super) fn cut(&mut self, before: Self) {
+        (self.bytes, self.newest_ms, self.attachment) = (before.bytes, before.newest_ms, before.attachment);
     }
 }
 
@@ -74,6 +95,29 @@ impl Found {
 
     pub(crate) fn has_records(&self) -> bool {
         self.partitions.values().any(|it| it.bytes > 0)
+    }
+
+    /// How far each partition may have got, here or in one of the `others` that has attached it.
+    pub(super) fn known(&self, others: &[Self], now_ms: i64) -> impl Iterator<Item = Known> {
+        let seen_ms = self.seen_ms.unwrap_or(self.written_ms);
+        let largest_sibling = self.partitions.values().map(|it| it.described_end).max().unwrap_or(0);
+        (0..self.topic.partitions).map(move |number| {
+            let part = self.partitions.get(&number);
+            let continues =
+                |other: &&Part| other.attachment.folders().any(|it| part.is_some_and(|own| own.folder == it));
+            let successors = others.iter().filter_map(|it| it.partitions.get(&number)).filter(continues);
+            let pace = |it: &Part| Pace {
+                counts: it.newest_counts,
+                idle_ms: it.newest_ms.map_or(0, |ms| seen_ms.saturating_sub(ms)),
+                age_ms: now_ms - seen_ms,
+            };
+            Known {
+                from: part.map_or(0, |it| it.attachment.end()),
+                offsets: successors.chain(part).map(|it| it.described_end).collect(),
+                expected: part.map(|it| pace(it).expected()),
+                largest_sibling,
+            }
+        })
     }
 
     fn add(&mut self, Described { topic, partition, written_ms, part }: Described) {
@@ -149,7 +193,15 @@ pub(super) mod tests {
         let (name, id) = ("clicks".to_owned(), Uuid::from_u128(topic_id));
         let topic = Topic { name, id, partitions: 1, replication_factor: 1, configs: BTreeMap::new() };
         let attachment = Attachment { origins: origins.to_vec() };
-        let part = Part { folder, start: 0, bytes: end as u64, newest_ms: None, attachment };
+        let part = Part {
+            folder,
+            start: 0,
+            bytes: end as u64,
+            newest_ms: None,
+            attachment,
+            described_end: end,
+            newest_counts: [0; 3],
+        };
         Described { topic, partition: 0, written_ms: 0, part }
     }
 

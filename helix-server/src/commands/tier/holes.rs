@@ -55,7 +55,9 @@ impl Holes {
 
     /// Lets each partition end before its first missing object.
     pub(crate) fn cut(self, found: &mut Found) {
-        found.partitions.extend(self.0.into_iter().map(|(partition, hole)| (partition, hole.before)));
+        for (partition, hole) in self.0 {
+            found.partitions.entry(partition).and_modify(|part| part.cut(hole.before));
+        }
     }
 }
 

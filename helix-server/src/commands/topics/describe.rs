@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::client::cluster::Cluster;
 use crate::client::configs::{Config, Resource};
+use crate::client::losses::Losses;
 use crate::client::offsets::Offsets;
 use crate::client::topics::{Topic, TopicPartition};
 use crate::commands::failure::Failure;
@@ -17,6 +18,7 @@ use crate::commands::time;
 use crate::config::tiering::ENABLE;
 use crate::config::units::with_unit;
 use crate::ops::compaction_report::{CompactionReport, REPORT_TAG};
+use crate::ops::losses::Lost;
 use crate::ops::tier_report::{TIER_TAG, TierReport};
 use crate::ordered::CollectOrdered;
 use crate::security::acl::Operation;
@@ -66,6 +68,7 @@ impl DescribeArgs {
             |it: &Config| it.is_own && (it.name == ENABLE || it.name.starts_with("local.retention."));
         let tiered = configured.iter().filter(|(_, configs)| configs.iter().flatten().any(is_of_tiering));
         let tiers = cluster.reports(TIER_TAG, &Vec::from_iter(tiered.map(|(topic, _)| *topic))).await;
+        let lost = cluster.losses(&Vec::from_iter(topics.iter().map(|it| (it.name.clone(), 0)))).await?;
         let mut described = Vec::new();
         for (topic, mut configs) in configured {
             let compaction =
@@ -73,7 +76,8 @@ impl DescribeArgs {
             configs.iter_mut().for_each(|configs| configs.retain(|config| config.is_own));
             let partitions = partitions(topic, &first, &next);
             let tiering = tiering(topic, configs.as_deref().unwrap_or_default(), &tiers);
-            let sections = [("Compaction", compaction), ("Tiering", tiering)];
+            let sections =
+                [("Compaction", compaction), ("Tiering", tiering), ("Losses", losses(topic, &lost))];
             let sections =
                 Vec::from_iter(sections.into_iter().filter_map(|(name, table)| Some((name, table?))));
             if output.is_json() {
@@ -104,6 +108,22 @@ fn partitions(topic: &Topic, first: &Offsets, next: &Offsets) -> Table {
         ]);
     }
     table
+}
+
+/// `None` if no recovery has lost records of the topic.
+fn losses(topic: &Topic, losses: &Losses) -> Option<Table> {
+    let mut table = Table::new(&["partition", "lost_from", "continues_at", "recovered"]);
+    for partition in &topic.partitions {
+        for Lost { gap, at_ms } in losses.of(&(topic.name.clone(), partition.index)) {
+            table.row([
+                partition.index.into(),
+                gap.start.into(),
+                gap.end.into(),
+                time::format(*at_ms).into(),
+            ]);
+        }
+    }
+    Some(table).filter(|it| !it.is_empty())
 }
 
 fn is_compacted(configs: &[Config]) -> bool {

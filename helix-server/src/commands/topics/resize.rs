@@ -20,8 +20,14 @@ pub(super) async fn begin(cluster: &mut Cluster, name: &str, wanted: usize) -> R
     let (topics, nodes) = (cluster.topics(&[name.to_owned()]).await?, nodes(cluster).await?);
     let racks = cluster.visible_configs(name).await.into_iter().find(|it| it.name == LEADER_RACKS);
     let racks = LeaderRacks::parse(&racks.and_then(|it| it.value).unwrap_or_default());
-    let targets =
+    let mut targets =
         topics.iter().map(|topic| plan(topic, &racks, &nodes, wanted)).next().unwrap_or(Ok(Vec::new()))?;
+    if cluster.recovery_report().await?.is_some() {
+        // Otherwise a partition that has this number already might return to an earlier one.
+        let planned = std::collections::BTreeSet::from_iter(targets.iter().map(|(index, _)| *index));
+        let others = topics.iter().flat_map(|it| &it.partitions).filter(|it| !planned.contains(&it.index));
+        targets.extend(others.map(|it| (it.index, it.replicas.clone())));
+    }
     if !targets.is_empty() {
         cluster.resize(name, &targets).await?;
     }
@@ -50,6 +56,7 @@ fn plan(
         topic: 0,
         replicas: partition.replicas.iter().copied().map(NodeId).collect(),
         wanted,
+        regained: None,
         bytes: 0,
         is_fixed: false,
         is_healing: false,

@@ -138,6 +138,7 @@ export interface PartitionRow {
   bytes: number | null;
   compaction: Compaction | null;
   tiering: Tiering | null;
+  losses: { gap: { start: number; end: number }; at_ms: number }[];
 }
 export interface Tiering {
   local_start: number;
@@ -345,6 +346,7 @@ export interface RecoveryRow {
   choice: string;
   loss: string;
   is_lossless: boolean;
+  continues_at: number | null;
 }
 
 /** The answer to each question. */

@@ -5,6 +5,7 @@
 /** @import { Column } from "./tables.js" */
 
 import { h, marked, replace, show } from "./dom.js";
+import { count } from "./format.js";
 import { card, pager, table } from "./tables.js";
 
 const SECONDS = 10;
@@ -15,6 +16,11 @@ const COLUMNS = [
   { title: "Copies", cell: (row) => row.copies.map((copy) => h("div", null, copy)) },
   { title: "Choice", cell: (row) => row.choice },
   { title: "Loss", cell: (row) => (row.is_lossless ? row.loss : marked("warning", row.loss)) },
+  {
+    title: "Continues at",
+    kind: "number",
+    cell: (row) => (row.continues_at === null ? "" : count(row.continues_at)),
+  },
 ];
 
 const EXPLANATION =

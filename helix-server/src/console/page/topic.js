@@ -85,6 +85,20 @@ function tiering(all) {
   return rows.length > 0 && [h("h2", null, "Tiered storage"), h("div", { class: "card" }, list)];
 }
 
+/** @param {PartitionRow[]} all */
+function losses(all) {
+  const rows = all.flatMap(({ partition, losses }) => losses.map((loss) => ({ partition, ...loss })));
+  /** @type {Column<(typeof rows)[number]>[]} */
+  const columns = [
+    { title: "Partition", kind: "head", cell: (row) => row.partition },
+    { title: "Lost from", kind: "number", cell: (row) => count(row.gap.start) },
+    { title: "Continues at", kind: "number", cell: (row) => count(row.gap.end) },
+    { title: "Recovered", kind: "minor", cell: (row) => time(row.at_ms) },
+  ];
+  const list = table("Losses", columns, rows, { key: (row) => `${row.partition}-${row.gap.start}` });
+  return rows.length > 0 && [h("h2", null, "Losses"), h("div", { class: "card" }, list)];
+}
+
 /**
  * @param {Topic} topic
  * @param {boolean} isAll
@@ -176,7 +190,7 @@ export function topic(main, page, name) {
         table("Partitions", PARTITIONS, now.list.rows, { key }),
         pager(now.list, turn("partitions", refresh)),
       );
-      show(compacted, compaction(now.list.rows), tiering(now.list.rows));
+      show(compacted, compaction(now.list.rows), tiering(now.list.rows), losses(now.list.rows));
       show(configs, configuration(now, only.value === "all", mayChange ? change : null));
     },
   );

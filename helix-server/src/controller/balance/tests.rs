@@ -21,6 +21,7 @@ fn partitions(topics: &[usize], replicas: usize, mut bytes: impl FnMut(usize) ->
         topic,
         replicas: (0..replicas).map(|place| NodeId(1 + ((number + place) % 3) as i32)).collect(),
         wanted: replicas,
+        regained: None,
         bytes: bytes(topic),
         is_fixed: false,
         is_healing: false,

@@ -21,6 +21,7 @@ mod records;
 pub(crate) mod share;
 pub(crate) mod shown;
 pub(super) mod space;
+pub(crate) mod stored_offsets;
 mod transactions;
 mod undecided;
 

@@ -91,3 +91,15 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(NodeCall::BugReport), [1, 25]);
     assert_eq!(bytes(|it| NodeCall::AllowVotes(vec![GROUP], it)), [1, 26, 1, 7]);
 }
+
+#[test]
+fn calls_about_losses_keep_their_bytes() {
+    assert_eq!(bytes(|it| NodeCall::Readings([GROUP].into(), it)), [1, 28, 1, 7]);
+    assert_eq!(bytes(|it| NodeCall::HasOutlasted(NodeId(2), it)), [1, 29, 4]);
+    let readings = Readings {
+        committed: vec![(GROUP, "a".to_owned(), 3)],
+        is_partial: true,
+        expected: vec![(GROUP, 4)],
+    };
+    assert_eq!(versioned::encode(&readings), [1, 1, 7, 1, b'a', 6, 1, 1, 7, 8]);
+}

@@ -75,7 +75,12 @@ impl SchemaRegistry {
         if self.topic().is_some() {
             return Ok(());
         }
-        match self.broker().create_topics(vec![self.broker().schemas_topic()], PATIENCE).await.pop() {
+        match self
+            .broker()
+            .create_topics(vec![self.broker().schemas_topic()], |_| false, PATIENCE)
+            .await
+            .pop()
+        {
             Some(Err(error)) if !matches!(error, SubmitError::Refused(CommandError::TopicExists { .. })) => {
                 Err(unavailable(format_args!("the topic _schemas can't be created: {error}")))
             }

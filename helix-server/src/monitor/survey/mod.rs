@@ -340,7 +340,9 @@ impl<'a> Survey<'a> {
             (NO_COMMIT, None) => self.remote_written_ms.contains_key(&(group, offset)).then_some(0),
             _ => Some(offset),
         };
-        let lag = records_end.zip(unread).map(|(end, unread)| Backlog::lag(backlog, unread, end) as u64);
+        let losses = self.image.recoveries().losses_of(group);
+        let lag =
+            records_end.zip(unread).map(|(end, unread)| Backlog::lag(backlog, unread, end, losses) as u64);
         let next = self.next_record(group, offset);
         let written_ms = match (lag, &view) {
             (None | Some(0), _) => None,

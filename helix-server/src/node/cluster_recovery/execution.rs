@@ -10,19 +10,24 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::lost_nodes;
+use crate::api::Services;
 use crate::broker::Broker;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
 use crate::node::force_election;
 use crate::ops::force_election::Forced;
-use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Progress};
-use crate::recovery;
+use crate::ops::recovery_plan::{Choice, CopyState, Gap, GroupPlan, Loss, Plan, Progress};
 use crate::recovery::plan::{self, Patience};
+use crate::recovery::{self, gaps};
 
 /// The time that a group gets to elect its leader, by itself or after a step.
 const ELECTION_TIME: Duration = Duration::from_secs(8);
 const FORCE_TIMEOUT: Duration = Duration::from_secs(12);
 const GROUPS_PER_NODE_AND_ROUND: usize = 2000;
+/// The longest that partitions wait for the offsets of their groups.
+const GROUPS_TIME: Duration = Duration::from_secs(20);
+const UNKNOWN_GROUPS: &str = "some coordinators are still offline, so gaps were chosen without their groups' offsets. \
+    Afterwards, move back any group that is beyond the end of a partition";
 const MAX_REFUSALS: usize = 5;
 
 pub(super) struct Execution {
@@ -33,17 +38,33 @@ pub(super) struct Execution {
     confirmed: BTreeSet<GroupId>,
     /// The choice for each group, and when it may be forced next.
     due: BTreeMap<GroupId, (Choice, Instant)>,
+    gap: Gap,
+    /// The groups whose losses are on record, each with its loss.
+    recorded: BTreeMap<GroupId, Loss>,
+    /// Set once partitions have begun to wait for the offsets of their groups.
+    groups_due: Option<Instant>,
 }
 
 impl Execution {
-    pub(super) fn of(plan: &Plan) -> Self {
+    pub(super) fn of(plan: &Plan, gap: Gap) -> Self {
         let shown = plan.groups().map(|it| (it.group, it.loss.clone())).collect();
         let confirmed = plan.ready_groups().map(|it| it.group).collect();
-        Self { plan_id: plan.id, lost: plan.lost.clone(), shown, confirmed, due: BTreeMap::new() }
+        let (due, recorded) = Default::default();
+        Self {
+            plan_id: plan.id,
+            lost: plan.lost.clone(),
+            shown,
+            confirmed,
+            due,
+            gap,
+            recorded,
+            groups_due: None,
+        }
     }
 
-    pub(super) async fn round(&mut self, broker: &Broker) -> Result<Progress, String> {
-        let plan = plan::make(broker, &self.lost, Patience::Long).await;
+    pub(super) async fn round(&mut self, services: &Services) -> Result<Progress, String> {
+        let broker = &*services.broker;
+        let mut plan = plan::make(broker, &self.lost, Patience::Long).await;
         if let Some(refusal) = plan.refusal().filter(|_| !planted("heard-node-is-lost")) {
             return Err(refusal);
         }
@@ -51,6 +72,7 @@ impl Execution {
         if plan.is_early || progress.unannounced > 0 {
             return Ok(progress);
         }
+        let awaits_groups = plan.metadata.is_none() && self.awaits_groups(services, &mut plan).await;
         // All other steps are entries of the metadata.
         let groups = match &plan.metadata {
             Some(metadata) => std::slice::from_ref(metadata),
@@ -65,8 +87,24 @@ impl Execution {
                 &plan.partitions
             }
         };
-        progress.remarks.extend(self.force(broker, groups).await);
+        let ready = Vec::from_iter(groups.iter().filter(|it| !awaits_groups || it.continues_at.is_none()));
+        let known = BTreeSet::from_iter(self.recorded.keys().copied());
+        progress.remarks.extend(self.force(broker, &ready).await);
+        let is_new = |it: &&&GroupPlan| !known.contains(&it.group) && self.recorded.contains_key(&it.group);
+        progress.recorded.extend(
+            ready.iter().filter(is_new).filter(|it| it.continues_at.is_some()).map(|it| (*it).clone()),
+        );
+        progress
+            .remarks
+            .extend((plan.lacks_groups && !progress.recorded.is_empty()).then(|| UNKNOWN_GROUPS.to_owned()));
         Ok(progress)
+    }
+
+    /// Adds the gaps. Returns whether they may still grow, because coordinators of groups have yet to return.
+    async fn awaits_groups(&mut self, services: &Services, plan: &mut Plan) -> bool {
+        gaps::add_to(plan, services.readings(), self.gap).await;
+        plan.lacks_groups
+            && Instant::now() < *self.groups_due.get_or_insert_with(|| Instant::now() + GROUPS_TIME)
     }
 
     fn progress(&self, plan: &Plan) -> Progress {
@@ -83,21 +121,31 @@ impl Execution {
             reassigning: plan.reassigned,
             lost: plan.lost.clone(),
             remarks: plan.blocking_steps(),
+            recorded: Vec::new(),
+            finishes_itself: plan.finishes_itself,
+            is_holding: plan.is_holding,
         }
     }
 
     fn was_shown(&self, group: &GroupPlan) -> bool {
-        !needs_consent(group) || self.shown.get(&group.group).is_some_and(|loss| loss.covers(&group.loss))
+        !group.needs_consent() || self.shown.get(&group.group).is_some_and(|loss| loss.covers(&group.loss))
     }
 
     fn is_accepted(&self, group: &GroupPlan) -> bool {
-        !needs_consent(group) || (self.confirmed.contains(&group.group) && self.was_shown(group))
+        !group.needs_consent() || (self.confirmed.contains(&group.group) && self.was_shown(group))
     }
 
     /// Returns the first refusals.
-    async fn force(&mut self, broker: &Broker, groups: &[GroupPlan]) -> Vec<String> {
+    async fn force(&mut self, broker: &Broker, groups: &[&GroupPlan]) -> Vec<String> {
         let due = self.take_due(groups);
-        let mut refusals = allow_votes(broker, &due).await;
+        let is_new = |it: &&GroupPlan| self.recorded.get(&it.group) != Some(&it.loss);
+        let new = Vec::from_iter(due.iter().copied().filter(is_new));
+        let earlier = match gaps::record(broker, &new).await {
+            Ok(earlier) => earlier,
+            Err(error) => return vec![format!("can't record the losses: {error}")],
+        };
+        self.recorded.extend(new.iter().map(|it| (it.group, it.loss.clone())));
+        let (mut refusals, mut refused) = (allow_votes(broker, &due).await, BTreeSet::new());
         let by_node = by_node(due.iter().filter_map(|it| Some((it.choice.node()?, it.group))));
         let force = async |(node, groups): (NodeId, Vec<GroupId>)| {
             warn!(%node, groups = groups.len(), lost = ?self.lost, "an operator recovers the cluster");
@@ -116,17 +164,22 @@ impl Execution {
             for (group, forced) in outcome.unwrap_or_default() {
                 if let (Forced::Refused(reason), Some(plan)) = (forced, names.get(&group)) {
                     refusals.push(format!("{} on node {node}: {reason}", plan.name()));
+                    refused.insert(group);
                 }
             }
         }
+        for group in earlier.groups().filter(|it| refused.contains(it)) {
+            self.recorded.remove(&group);
+        }
+        earlier.restore(broker, &refused).await;
         refusals.truncate(MAX_REFUSALS);
         refusals
     }
 
     /// The groups to force in this round.
-    fn take_due<'a>(&mut self, groups: &'a [GroupPlan]) -> Vec<&'a GroupPlan> {
+    fn take_due<'a>(&mut self, groups: &[&'a GroupPlan]) -> Vec<&'a GroupPlan> {
         let (mut taken, mut counts, now) = (Vec::new(), BTreeMap::<NodeId, usize>::new(), Instant::now());
-        for group in groups {
+        for &group in groups {
             let is_ready = group.steps.is_empty() && self.is_accepted(group);
             let is_ready =
                 is_ready && !(matches!(group.choice, Choice::Empty(_)) && planted("empty-stays-offline"));
@@ -147,11 +200,6 @@ impl Execution {
         }
         taken
     }
-}
-
-/// An election happens without an operator too.
-fn needs_consent(group: &GroupPlan) -> bool {
-    group.loss != Loss::None && !matches!(group.choice, Choice::Election(_))
 }
 
 const fn needs_operator(state: CopyState) -> bool {

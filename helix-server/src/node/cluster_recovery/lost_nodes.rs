@@ -9,8 +9,10 @@ use crate::broker::Broker;
 use crate::broker::planning::SUBMIT_TIMEOUT;
 use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
 use crate::controller::image::ClusterImage;
+use crate::controller::internal_topics::is_coordinated;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::controller::node_states::NodeState;
+use crate::controller::recoveries::PartitionId;
 use crate::ids::NodeId;
 use crate::ops::recovery_plan::Plan;
 
@@ -35,6 +37,8 @@ pub(super) async fn replace(broker: &Broker, Plan { lost, settings, .. }: &Plan)
     let is_usable = |node: &NodeId| !lost.contains(node) && broker.is_running(*node);
     let usable = Vec::from_iter(image.staying_nodes().filter(is_usable));
     let moves = reassignments(&image, lost, &usable);
+    let kept = broker.keep_factors(&lowered_factors(&image, &moves)).await;
+    kept.map_err(|error| format!("can't record the replication factors: {error}"))?;
     broker
         .carry_out(moves, Reason::Nodes)
         .await
@@ -43,6 +47,17 @@ pub(super) async fn replace(broker: &Broker, Plan { lost, settings, .. }: &Plan)
         drain(broker, node).await.map_err(|reason| format!("can't drain node {node}: {reason}"))?;
     }
     Ok(())
+}
+
+/// The numbers of replicas that these moves lower. Internal topics follow the number of nodes anyway.
+fn lowered_factors(image: &ClusterImage, moves: &[Reassignment]) -> Vec<(PartitionId, u16)> {
+    let of_users =
+        moves.iter().filter(|it| image.topic(it.topic_id).is_some_and(|topic| !is_coordinated(topic)));
+    let lowered = |it: &Reassignment| {
+        let (before, after) = (it.expected.as_ref()?.len(), it.replicas.as_ref()?.len());
+        (after < before).then_some(((it.topic_id, it.partition), before as u16))
+    };
+    of_users.filter_map(lowered).collect()
 }
 
 /// Otherwise a remaining node's shorter retention would delete records as soon as the lost nodes have left.

@@ -19,6 +19,7 @@ use crate::ids::NodeId;
 use crate::monitor::bug_report;
 use crate::ops::http::ClusterHandler;
 use crate::ops::recovery_plan::{ClusterRequest, Plan, Progress};
+use crate::recovery::gaps;
 use crate::recovery::plan::{self, Patience};
 
 /// Several operators may look at plans before one of them confirms.
@@ -56,34 +57,35 @@ impl ClusterRecovery {
         let services = self.services.get().and_then(Weak::upgrade);
         let services = services.ok_or("the node has not found its cluster yet: see /health/ready")?;
         match request {
-            ClusterRequest::Plan { lost, is_only_shown } => {
-                let plan = make_plan(&services.broker, &lost).await?;
+            ClusterRequest::Plan { lost, is_only_shown, gap } => {
+                let mut plan = make_plan(&services.broker, &lost).await?;
+                gaps::add_to(&mut plan, services.readings(), gap).await;
                 if !is_only_shown {
-                    self.remember(&plan).await;
+                    self.remember(Execution::of(&plan, gap)).await;
                 }
                 json(&plan)
             }
-            ClusterRequest::Execute { plan } => json(&self.execute(&services.broker, plan).await?),
+            ClusterRequest::Execute { plan } => json(&self.execute(&services, plan).await?),
             ClusterRequest::Report => json(&bug_report::of_cluster(&services).await),
             ClusterRequest::ResetConnectionLimits => json(&lock_outs::reset_limits(&services).await?),
         }
     }
 
-    async fn remember(&self, plan: &Plan) {
+    async fn remember(&self, execution: Execution) {
         let mut shown = self.shown.lock().await;
         let forgotten = (shown.len() + 1).saturating_sub(REMEMBERED_PLANS);
         shown.drain(..forgotten);
-        shown.push(Execution::of(plan));
+        shown.push(execution);
     }
 
-    async fn execute(&self, broker: &Broker, id: u64) -> Result<Progress, String> {
+    async fn execute(&self, services: &Services, id: u64) -> Result<Progress, String> {
         let mut shown = self.shown.lock().await;
         let place = shown.iter().position(|it| it.plan_id == id);
         let place = place.ok_or("the node has restarted, or has made newer plans: run the command again")?;
         // The plan in use is the last to be forgotten.
         shown[place..].rotate_left(1);
         let last = shown.len() - 1;
-        shown[last].round(broker).await
+        shown[last].round(services).await
     }
 }
 

@@ -137,6 +137,30 @@ pub(super) fn of_lone_replicas(broker: &Broker) -> Option<Finding> {
     (!waiting.is_empty()).then(|| Condition::LoneReplicaWaits.found(broker.node(), advice))
 }
 
+pub(super) fn of_split(broker: &Broker) -> Option<Finding> {
+    let split = broker.parts.cluster.split()?;
+    if let Some(drained) = split.minority().filter(|node| broker.image().broker(*node).is_none()) {
+        split.forget_minority(drained);
+    }
+    let (minority, what) = match (split.minority(), split.majority()) {
+        (Some(node), _) => {
+            (node, format!("A recovery on node {node} has given it up, but it has served all the time."))
+        }
+        (None, node) => {
+            let what = format!(
+                "It has given up node {}, whose majority has served all the time. It refuses writes.",
+                node?
+            );
+            (broker.node(), what)
+        }
+    };
+    let advice = format!(
+        "{what} Stop node {minority} and the nodes that have joined it, before any other node restarts. Save their \
+         new records with `helix-server export`, and start them with empty directories."
+    );
+    Some(Condition::SplitCluster.found(broker.node(), advice))
+}
+
 /// Clients may be using two clusters under one name, for example after blank volumes have founded a second
 /// one.
 pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {

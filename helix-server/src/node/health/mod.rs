@@ -129,6 +129,9 @@ impl Checker {
         let fresh: Vec<&HealthReport> =
             received.values().filter(|(at, _)| at.elapsed() < FRESH_FOR).map(|(_, it)| &**it).collect();
         self.sample(broker, &fresh);
+        if broker.live_leader(crate::ids::METADATA_GROUP).is_some() {
+            broker.health().service.note(tokio::time::Instant::now());
+        }
         let (stores, mut findings) =
             (self.store.compare(broker, received), self.findings(broker, &disk, &fresh));
         findings.extend(self.store.finding(broker, &stores));
@@ -184,6 +187,7 @@ impl Checker {
         found.extend(findings::of_lost_ends(broker).or_else(|| findings::of_damage(broker)));
         found.extend(findings::of_lone_replicas(broker));
         found.extend(findings::of_other_clusters(broker));
+        found.extend(findings::of_split(broker));
         let fitness = fitness_of(&found);
         let is_worse = fitness.is_sick()
             && others.iter().any(|it| it.can_take_over && fitness_of(&it.findings) < fitness);

@@ -32,6 +32,7 @@ const MODULES: &[&str] = &[
     "helix_server::ops",
     "helix_server::partition",
     "helix_server::peers",
+    "helix_server::recovery",
     "helix_server::security",
     "helix_server::shard",
     "helix_server::tier",

@@ -22,6 +22,7 @@ async fn survivor() -> Cluster {
     let create = "topics create orders --partitions 2 --replication-factor 3 --if-not-exists";
     until("the topic", async || first.run(create).succeeded.then_some(())).await;
     first.run_with("produce orders --partition 0", "a private record\n").ok();
+    first.run("groups reset-offsets billing --topic orders --to 1 --execute").ok();
     first.run_with("users set alice", PASSWORD).ok();
     assert_has(on(&first.node, "cluster recover").ok(), "Every partition has a leader");
     assert_has(on(&first.node, "cluster recover --lost 2 --execute --yes").failure(), "node 2 is not lost");
@@ -29,8 +30,8 @@ async fn survivor() -> Cluster {
         node.end().await;
     }
     let is_offline =
-        |plan: &Ran| plan.out.contains("the metadata and 2 partitions") && plan.out.contains("node 3: down");
-    until("the outage", async || Some(on(&first.node, "cluster recover")).filter(is_offline)).await;
+        |plan: &Ran| plan.out.contains("the metadata and 52 partitions") && plan.out.contains("node 3: down");
+    until("the outage", async || Some(on(&first.node, "cluster recover --details")).filter(is_offline)).await;
     first
 }
 
@@ -42,11 +43,13 @@ async fn one_command_recovers_a_cluster_after_a_confirmation() {
         .await;
     let page = ask_console(&cluster.node.http, "recovery", &json!({}), &[]).await.json();
     assert_eq!(page["groups"]["rows"][1]["choice"], "node 1 continues");
+    let plan = on(&cluster.node, "cluster recover").out;
+    assert!(plan.lines().count() < 25 && plan.contains("billing"), "{plan}");
 
     assert_has(on(&cluster.node, "cluster recover --execute --yes").failure(), "Start node 2");
     assert_has(on(&cluster.node, "cluster recover --lost 9").error(), "no node 9");
     assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute").error(), "add --yes");
-    assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute --json").errors, "orders-0");
+    assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute --json").errors, "orders (2)");
     assert_has(
         on(&cluster.node, "cluster recover --bootstrap 127.0.0.1:1").error(),
         "instead of --bootstrap",
@@ -57,6 +60,24 @@ async fn one_command_recovers_a_cluster_after_a_confirmation() {
     }
     cluster.run_with("produce orders --partition 0", "later\n").ok();
     assert_eq!(cluster.run("consume orders").ok(), "a private record\nlater\n");
+    assert_eq!(cluster.run("consume orders --partition 0 --from -2").ok(), "a private record\nlater\n");
+    assert_eq!(cluster.run("groups describe billing --json").json()["offsets"][0]["lag"], 1);
+    let loss = &cluster.run("topics describe orders --json").json()[0]["losses"][0];
+    assert!(loss["lost_from"] == 1 && loss["continues_at"].as_i64() > Some(1_000_000), "{loss}");
+}
+
+#[tokio::test]
+async fn retention_waits_for_a_release_but_a_deletion_of_records_does_not() {
+    let cluster = survivor().await;
+    assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute --yes").ok(), "cluster release");
+    assert_has(cluster.run("configs set --topic orders retention.ms=1").errors, "cluster release");
+    assert_has(cluster.run("cluster health").out, "cluster release");
+    cluster.run_with("produce orders --partition 0", "later\n").ok();
+    cluster.run("topics delete-records orders --partition 0 --before 1").ok();
+    assert_has(cluster.run("cluster release").ok(), "up to 1.");
+    assert_eq!(cluster.run("consume orders").ok(), "later\n");
+    cluster.run("cluster release --execute --yes").ok();
+    assert_eq!(cluster.run("cluster release").ok(), "Nothing is held.\n");
 }
 
 #[tokio::test]

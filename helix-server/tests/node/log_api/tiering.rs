@@ -284,7 +284,7 @@ async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
         )
         .await
         .0;
-        let attach = format!("tier attach {url} --json --cluster {}", id.as_str().unwrap());
+        let attach = format!("tier attach {url} --no-gap --json --cluster {}", id.as_str().unwrap());
         assert_has(cluster.run(&attach).failure(), "has a topic of this name");
         cluster.run("topics delete topic").ok();
         cluster.run(&format!("{attach} --dry-run")).ok();
@@ -311,7 +311,7 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
     }
     let (history, (cluster, _)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
     cluster.run("topics delete topic").ok();
-    cluster.run(&format!("tier attach {url}")).ok();
+    cluster.run(&format!("tier attach {url} --no-gap")).ok();
     let mut connection = cluster.node.connect_to(TOPIC).await;
     produce(&mut connection, 1).await;
     until_trimmed(&mut connection, 3).await;
@@ -320,7 +320,9 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
     until("the deletion of its own object", async || (objects(&folder) == history).then_some(())).await;
 
     let owner = &old.run("cluster --json").json()["cluster_id"];
-    cluster.run(&format!("tier attach {url} --take-over --override-owner {}", owner.as_str().unwrap())).ok();
+    cluster
+        .run(&format!("tier attach {url} --no-gap --take-over --override-owner {}", owner.as_str().unwrap()))
+        .ok();
     assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 2);
     cluster.run("topics delete-records topic --before 1").ok();
     until("the warning", async || {

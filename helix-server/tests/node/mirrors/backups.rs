@@ -46,7 +46,7 @@ async fn a_lost_cluster_returns_with_its_committed_records_and_its_groups() {
     pair.source.run("groups reset-offsets readers --topic orders --to 7 --execute").ok();
     save(&pair.source, &url);
     assert_has(pair.source.run(&format!("backup list {url}")).ok(), "up to an open transaction");
-    let (Pair { source, helix }, restore) = (pair, format!("backup restore {url}"));
+    let (Pair { source, helix }, restore) = (pair, format!("backup restore {url} --no-gap"));
     assert_has(source.run(&restore).failure(), "--topic");
     source.node.end().await;
 

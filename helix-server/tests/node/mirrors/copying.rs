@@ -74,9 +74,11 @@ async fn two_copiers_follow_a_source_and_the_standby_takes_over() {
     source.node.end().await;
     until("the alarm", async || count("stopped").await.filter(|count| *count == 3.0)).await;
     assert_eq!(metric_of(&http, "helix_mirror_lag_offsets").await, None);
-    helix.run("mirror promote --all --force").ok();
+    helix.run("mirror promote --all --force --gap 5000000").ok();
     helix.run_with("produce first --partition 0", "e").ok();
-    assert_eq!(records(&helix, "first"), "2:c 3:d 4:e");
+    // The copier's last report may have had a lag, which widens the gap.
+    let found = records(&helix, "first");
+    assert!(found.starts_with("2:c 3:d 50000") && found.ends_with(":e"), "{found}");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ mod access;
 mod backups;
 mod caveats;
 mod copying;
+mod gaps;
 mod losses;
 mod msk;
 mod refusals;

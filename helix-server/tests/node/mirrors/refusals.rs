@@ -105,7 +105,7 @@ async fn only_a_copier_changes_a_mirror_and_producers_begin_anew() {
 
     helix.run("mirror promote t --force").ok();
     assert_eq!(produce(&helix, 13, &local).await, 0);
-    assert_eq!(records(&helix, "t"), "5:copied 6:local");
+    assert_eq!(records(&helix, "t"), "5:copied 1000006:local");
 }
 
 #[tokio::test]

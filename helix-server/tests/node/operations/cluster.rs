@@ -43,7 +43,12 @@ impl Node {
 
     /// Runs `helix-server recover` with these arguments. Returns whether it succeeds, and its output.
     pub(crate) async fn recover(&self, arguments: &[&str]) -> (bool, String) {
-        let mut command = program(&[&["recover", "--http", &self.http], arguments].concat());
+        self.run(&[&["recover"], arguments].concat()).await
+    }
+
+    /// The same for any command that takes `--http`.
+    pub(crate) async fn run(&self, arguments: &[&str]) -> (bool, String) {
+        let mut command = program(&[arguments, &["--http", &self.http]].concat());
         let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
         (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }

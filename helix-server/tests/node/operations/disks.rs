@@ -6,6 +6,8 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicN
 use super::cluster::Cluster;
 use crate::support::node::{call, until};
 
+/// The least margin after a loss.
+const GAP: i64 = 1_000_000;
 const NODE: &str = "listeners=PLAINTEXT://{0}";
 
 /// Writes a record on the node that leads, and returns the end offset after it.
@@ -57,14 +59,14 @@ async fn one_replica_starts_again_empty_only_if_the_operator_names_its_topic() {
     assert!(!recover(&cluster, 0, &force, "run this command on node 2").await);
     assert!(recover(&cluster, 2, &force, "all its records are LOST").await);
     let epoch = in_sync(&cluster, 0, "one", 1, 0).await;
-    assert_eq!(write(&cluster, "one").await, 1);
+    assert_eq!(write(&cluster, "one").await, GAP + 1);
 
     // The old disk lacks that record, so it waits for the operator too. Then it serves its own.
     cluster.mount(2, "first");
     assert_ne!(cluster.nodes[2].client().await.produce("one", 10).await, 0);
     assert!(recover(&cluster, 2, &force, "this replica takes over").await);
     in_sync(&cluster, 0, "one", 1, epoch).await;
-    assert_eq!(write(&cluster, "one").await, 3);
+    assert_eq!(write(&cluster, "one").await, 2 * GAP + 1, "above the offsets of both disks");
 }
 
 #[tokio::test]
@@ -86,7 +88,7 @@ async fn a_disk_that_has_been_away_needs_force_and_gives_way_to_a_longer_log() {
     assert!(!recover(&cluster, 2, &force, "the replica on node 1 holds more").await);
     assert!(recover(&cluster, 1, &force, "this replica takes over").await);
     in_sync(&cluster, 2, "two", 2, 0).await;
-    assert_eq!(write(&cluster, "two").await, 2, "the record that only the replaced disks have is lost");
+    assert_eq!(write(&cluster, "two").await, GAP + 2, "the record that only the replaced disks have is lost");
 }
 
 #[tokio::test]
@@ -103,7 +105,7 @@ async fn the_last_disk_of_three_takes_over_the_metadata_and_then_the_partitions(
     assert!(recover(&cluster, 0, &["--force", "--metadata"], "this replica takes over").await);
     assert!(recover(&cluster, 0, &["--force", "--all"], "this replica takes over").await);
     in_sync(&cluster, 0, "three", 3, 0).await;
-    assert_eq!(write(&cluster, "three").await, 2);
+    assert_eq!(write(&cluster, "three").await, GAP + 2);
 }
 
 #[tokio::test]
@@ -130,4 +132,21 @@ async fn can_stop_gives_the_advice_of_the_plan() {
     cluster.kill(2);
     let advice = "Start node 2, or repair its network. The metadata waits for it.";
     until(advice, async || cluster.nodes[0].can_stop().await.filter(|it| it.contains(advice))).await;
+}
+
+#[tokio::test]
+async fn a_node_whose_kafka_port_responds_with_its_disk_is_not_given_up() {
+    let mut cluster = Cluster::start(&[NODE; 3]).await;
+    cluster.nodes[0].client().await.create("three", &[0, 1, 2]).await;
+    assert_eq!(write(&cluster, "three").await, 1);
+    cluster.cut(&[[0, 1], [0, 2]]);
+    let plan = ["cluster", "recover", "--lost", "1,2"];
+    let is_refused = async |cluster: &Cluster, node: i32| {
+        cluster.nodes[0].run(&plan).await.1.contains(&format!("node {node} is not lost: it responds"))
+    };
+    until("the refusal", async || is_refused(&cluster, 1).await.then_some(())).await;
+    let (has_succeeded, said) = cluster.nodes[0].run(&[&plan[..], &["--execute", "--yes"]].concat()).await;
+    assert!(!has_succeeded && !said.contains("The cluster removes"), "{said}");
+    cluster.mount(1, "blank");
+    until("the other refusal", async || is_refused(&cluster, 2).await.then_some(())).await;
 }

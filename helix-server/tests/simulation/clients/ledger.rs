@@ -49,6 +49,8 @@ pub(crate) struct Ledger {
     witness: Arc<Witness>,
     contents: Mutex<BTreeMap<Partition, Contents>>,
     groups: Mutex<HashMap<Partition, GroupId>>,
+    /// The furthest position of any reader. A reader that keeps its own offsets would continue there.
+    bookmarks: Mutex<HashMap<Partition, i64>>,
     /// The lanes that keep an order.
     orders: Mutex<HashMap<u32, Order>>,
 }
@@ -59,6 +61,7 @@ impl Ledger {
             witness,
             contents: Mutex::default(),
             groups: Mutex::default(),
+            bookmarks: Mutex::default(),
             orders: Mutex::default(),
         })
     }
@@ -113,7 +116,23 @@ impl Ledger {
 
     /// Messages were acknowledged with `acks=all`.
     pub(crate) fn acknowledged(&self, partition: &Partition, base_offset: i64, first: MessageId, count: u32) {
+        self.check_bookmark(partition, base_offset, first);
         self.record(partition, base_offset, first, count, |slot| slot.acknowledged = true);
+    }
+
+    /// A late response may be for the message that the reader has got before the loss.
+    fn check_bookmark(&self, partition: &Partition, offset: i64, message: MessageId) {
+        let Some(group) = self.groups.lock().get(partition).copied() else { return };
+        let bookmark = self.bookmarks.lock().get(partition).copied().unwrap_or(0);
+        let earlier = self.contents.lock().get(partition).and_then(|it| it.slots.get(&offset).copied());
+        if offset < bookmark
+            && earlier.is_some_and(|it| it.message != message)
+            && self.witness.is_closed(group, offset as u64)
+        {
+            self.report_violation(format!(
+                "{partition:?}: a reader that had got to {bookmark} skips offset {offset}, written after a recovery"
+            ));
+        }
     }
 
     /// Retention has removed all records before this offset.
@@ -125,6 +144,11 @@ impl Ledger {
 
     /// A message was read.
     pub(crate) fn read(&self, partition: &Partition, offset: i64, message: MessageId) {
+        self.bookmarks
+            .lock()
+            .entry(partition.clone())
+            .and_modify(|it| *it = (offset + 1).max(*it))
+            .or_insert(offset + 1);
         self.record(partition, offset, message, 1, |slot| slot.read = true);
     }
 

@@ -248,7 +248,12 @@ impl Mirror {
         {
             return Err("its records are no prefix of the source".to_owned());
         }
-        if local.iter().zip(end..).any(|((offset, _, id), expected)| *offset != expected || id.lane != LOCAL)
+        let (group, nexts) = (self.ledger.group(&partition()), local.iter().map(|(offset, ..)| offset + 1));
+        let expected = [end].into_iter().chain(nexts).map(|it| self.ledger.witness().after_gaps(group, it));
+        if local
+            .iter()
+            .zip(expected)
+            .any(|((offset, _, id), expected)| *offset != expected || id.lane != LOCAL)
         {
             return Err(format!("not only local records follow offset {end}"));
         }

@@ -24,6 +24,7 @@ use crate::witness::asked::Request;
 
 /// The tagged field in which Helix's commands say what to do with a node.
 const DRAIN_TAG: i32 = 0x4858;
+const MOVES_TAG: i32 = 0x4858;
 
 /// After this time a node repeats a command, and its first attempt may still arrive.
 const FIRST_ATTEMPT: Duration = Duration::from_millis(1500);
@@ -117,4 +118,22 @@ pub(crate) async fn drain(nodes: Nodes, place: Place, cancels: bool) {
     let Some(node) = nodes.connect_to_any() else { return };
     let response: Option<UnregisterBrokerResponse> = node.ask(ApiKey::UnregisterBroker, 0, &request).await;
     tracing::info!(node = place + 1, action, response = ?response.map(|it| it.error_message), "asked for a drain");
+}
+
+/// Lets retention and compaction continue after a recovery of the metadata.
+pub(crate) async fn release_hold(nodes: &Nodes) {
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_unknown_tagged_field(MOVES_TAG, "\"release_hold\"".into());
+    loop {
+        if let Some(node) = nodes.connect_to_any()
+            && let Some(response) = node
+                .ask::<AlterPartitionReassignmentsResponse>(ApiKey::AlterPartitionReassignments, 0, &request)
+                .await
+            && response.error_code == 0
+        {
+            return;
+        }
+        // An operator waits before the next attempt.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
 }

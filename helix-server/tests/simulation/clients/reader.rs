@@ -19,7 +19,7 @@ use rand::RngExt;
 use super::call::{Connection, Nodes, topic_name};
 use super::fetch_session::FetchSession;
 use super::ledger::{Ledger, Partition};
-use super::message;
+use super::{keyed, message};
 use crate::witness::Path;
 
 pub(crate) const FETCH_VERSION: i16 = 12;
@@ -183,10 +183,13 @@ impl Reader {
         }
         self.high_watermark = Some((Weak::clone(process), data.high_watermark));
         let Some(records) = data.records.clone() else { return };
+        // As in Kafka's clients, a batch without records moves the position too.
+        let end = keyed::end_of(&records);
         let messages = match message::messages(records) {
             Ok(messages) => messages,
             Err(error) => return self.ledger.report_violation(format!("{:?}: {error}", self.partition)),
         };
+        let is_empty = messages.is_empty();
         for (offset, epoch, id) in messages {
             let position = self.position.get();
             // The first batch may begin before the requested offset.
@@ -194,7 +197,9 @@ impl Reader {
                 continue;
             }
             let lost = self.ledger.has_lost(&self.partition);
-            if offset > position && !lost {
+            if offset > self.ledger.witness().after_gaps(self.ledger.group(&self.partition), position)
+                && !lost
+            {
                 self.ledger
                     .report_violation(format!("{:?}: {offset} is read after {position}", self.partition));
             }
@@ -213,6 +218,9 @@ impl Reader {
             self.epoch = epoch;
             self.ledger.read(&self.partition, offset, id);
             self.position.send_replace(offset + 1);
+        }
+        if let Some(end) = end.filter(|end| *end > self.position.get() && is_empty) {
+            self.position.send_replace(end);
         }
     }
 

@@ -52,7 +52,7 @@ pub(super) async fn recover(world: &World, lost: &[i32]) -> Value {
     panic!("no way out: {}", plan(world, lost).await);
 }
 
-fn kill(world: &mut World, nodes: &[usize]) {
+pub(super) fn kill(world: &mut World, nodes: &[usize]) {
     nodes.iter().for_each(|node| world.machines[node - 1].kill_process());
 }
 
@@ -204,6 +204,8 @@ fn the_shorter_retention_of_a_survivor_deletes_nothing() {
             sleep(SETTLED).await;
         }
         assert_eq!(world.image().unwrap().brokers().count(), 1);
+        mover::release_hold(&world.nodes).await;
+        settle().await;
         assert_eq!(reader::list_offset(&world.nodes.connect(3).unwrap(), &partition(), -2).await, Some(0));
     });
 }

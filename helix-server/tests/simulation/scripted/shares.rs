@@ -1,5 +1,7 @@
 //! Share groups whose leaders are cut off, restarted or lost.
+use serde_json::json;
 
+use super::lost_nodes;
 use super::moves::{settle, stop};
 use super::*;
 use crate::clients::share_member::{GROUP_RESOURCE, Member};
@@ -100,7 +102,10 @@ fn new_records_with_the_offsets_of_lost_ones_are_delivered() {
         world.machines[place].start();
         while write(&world).await != Some(0) {
             settle().await;
-            world.machines[place].force("single");
+            let Some(socket) = world.machines[0].admin_socket() else { continue };
+            if let Ok(plan) = socket.ask(json!({ "plan": { "lost": [], "gap": "declined" } })).await {
+                let _is_repeated = lost_nodes::round(&world, &plan).await;
+            }
         }
         assert_eq!(fetching(&world, "member", "single").await.1, [(0, 1)]);
     });

@@ -13,11 +13,14 @@ use super::pairs::configure;
 use super::tiering::{cluster, read, stop_store, untiered, write};
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
 use crate::clients::ledger::{Ledger, Partition};
-use crate::clients::{admin, reader};
+use crate::clients::{admin, mover, reader};
 use crate::machine::Machine;
 use crate::network::Place;
 use crate::plan::{Extras, FewReplicas, Plan, Shrinking, TOPIC};
 use crate::world::World;
+
+/// The least margin after a loss.
+const GAP: i64 = 1_000_000;
 
 type Setting = (&'static str, &'static str);
 
@@ -170,14 +173,17 @@ fn a_partition_continues_after_its_history_when_its_only_disk_is_lost() {
                 settle().await;
                 assert_eq!(read(&world, 2, log_start).await, expected);
             }
-            assert_eq!((end(&world, 2).await, read(&world, 2, log_start - 1).await), (committed_end, Err(1)));
+            let after_gap = committed_end + committed_end.max(GAP);
+            assert_eq!((end(&world, 2).await, read(&world, 2, log_start - 1).await), (after_gap, Err(1)));
         }
         assert_eq!(write(&world, &partition()).await, 0);
         move_to(&world, [1]).await;
         restart(&mut world, 0).await;
-        for offset in 2..end(&world, 0).await {
-            assert_eq!(read(&world, 0, offset).await, Ok(Some(offset)));
+        let (mut offset, mut records) = (2, 0);
+        while let Some(found) = read(&world, 0, offset).await.unwrap() {
+            (offset, records) = (found + 1, records + 1);
         }
+        assert_eq!((offset, records), (end(&world, 0).await, 2 * 12 - 2 + 1));
         assert_eq!(world.witness.verdict(), None);
     });
 }
@@ -219,7 +225,7 @@ fn history_is_found_although_the_metadata_has_lost_its_setting() {
             (&json!({ "history": 1 }), &json!(13))
         );
         settle().await;
-        assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13));
+        assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13 + GAP));
     });
 }
 
@@ -241,7 +247,10 @@ fn after_a_loss_of_metadata_every_topic_waits_for_the_store() {
             restart(&mut world, 0).await;
             lost_nodes::recover(&world, &[2, 3]).await;
             settle().await;
-            assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await, Some(13));
+            assert_eq!(
+                reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -1).await,
+                Some(13 + GAP)
+            );
         });
     }
 }
@@ -252,6 +261,7 @@ fn a_retention_that_the_metadata_has_lost_still_keeps_the_history() {
         let before = [TIERED, ("retention.bytes", "50000")];
         let (world, twin) = with_old_metadata(&before, &[("retention.bytes", "-1")]).await;
         lost_nodes::recover(&world, &[2, 3]).await;
+        mover::release_hold(&world.nodes).await;
         sleep(60 * SETTLED).await;
         assert_eq!(reader::list_offset(&world.nodes.connect(0).unwrap(), &twin, -2).await, Some(0));
     });
@@ -324,7 +334,7 @@ fn an_empty_mount_point_lets_no_partition_start_empty() {
             assert_eq!(lost_nodes::round(&world, &shown).await.unwrap()["offline"], offline);
         }
         // Finding the leader writes one record.
-        assert_eq!(end(&world, leader(&world).await.0).await, stored_end + 1);
+        assert_eq!(end(&world, leader(&world).await.0).await, stored_end + GAP + 1);
     });
 }
 
@@ -370,9 +380,10 @@ fn a_forced_replica_with_an_old_log_continues_after_the_history() {
         assert_eq!(write(&world, &partition()).await, 0);
         restart(&mut world, 1).await;
         let (place, _) = leader(&world).await;
-        for offset in 0..=committed_end {
+        for offset in 0..committed_end {
             assert_eq!(read(&world, place, offset).await, Ok(Some(offset)));
         }
+        assert_eq!(read(&world, place, committed_end).await, Ok(Some(committed_end + GAP)));
         assert!(end(&world, place).await > committed_end + 1);
         assert_eq!(world.witness.verdict(), None);
     });

@@ -18,10 +18,15 @@ pub(crate) struct Request {
 pub(crate) struct Asked(pub(crate) Mutex<BTreeMap<(String, usize), Vec<Request>>>);
 
 impl Asked {
-    pub(crate) fn least(&self, name: &(String, usize), partition: &PartitionImage) -> usize {
+    pub(crate) fn least_ever(&self, name: &(String, usize), partition: &PartitionImage) -> usize {
         let all = self.0.lock();
+        let asked = all.get(name).into_iter().flatten().filter_map(|it| it.replicas);
+        asked.fold(partition.founders.len(), usize::min)
+    }
+
+    pub(crate) fn least(&self, name: &(String, usize), partition: &PartitionImage) -> usize {
+        let (least_ever, all) = (self.least_ever(name, partition), self.0.lock());
         let all = all.get(name).map_or(&[][..], Vec::as_slice);
-        let least_ever = all.iter().filter_map(|it| it.replicas).fold(partition.founders.len(), usize::min);
         let is_certain = |request: &&Request| request.accepted_for == Some(partition.group);
         let last = all.iter().rfind(is_certain).and_then(|it| it.replicas).unwrap_or(least_ever);
         all.iter()

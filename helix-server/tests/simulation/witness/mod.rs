@@ -8,7 +8,7 @@
 //! * a log that counts as sound but may lack entries, or the other way round;
 //! * a replica that gives up its log while its group needs it, or keeps it after it has moved away;
 //! * an unreadable replica that goes alone, or an entry that is given up while another replica has it;
-//! * a recovery that loses more than its plan has announced;
+//! * a recovery that loses more than its plan has announced, or uses the lost offsets again;
 //! * records on a disk that has come back after its group went on without it.
 
 mod announced;
@@ -753,6 +753,7 @@ impl Inner {
     ) {
         self.seen.reach(Path::Commit);
         self.note_header(group, index, body);
+        self.note_entry(group, Digest::of(body).offsets());
         if let (Some(payloads), Body::Data(command)) = (self.payloads.get_mut(&group), body) {
             payloads.extend((command.tag == EntryTag::Data).then(|| command.payload.to_bytes()));
         }
@@ -911,7 +912,13 @@ impl Inner {
         }
         let is_damaged_pair = self.promises.may_shrink && is_exchanging && self.seen.count(Path::Damage) > 0;
         let was_asked = |replica: &Replica| if forced { !replica.has_returned } else { !is_alone };
+        let kept_end =
+            winner.log.positions().iter().map(|(_, it)| it.digest.offsets().end).max().unwrap_or(0);
         for (index, logged) in self.committed.take_back(group, &winner.log) {
+            if forced {
+                self.announced
+                    .close(group, logged.digest.offsets().start.max(kept_end)..logged.digest.offsets().end);
+            }
             if let Some(offset) = logged.digest.base_offset() {
                 let first_lost = if forced { self.judge_loss(place, group, offset) } else { offset };
                 self.committed.note_loss(group, first_lost);

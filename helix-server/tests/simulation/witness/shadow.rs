@@ -42,6 +42,10 @@ impl Digest {
         self.kind == 3
     }
 
+    pub(crate) fn offsets(&self) -> std::ops::Range<u64> {
+        self.base_offset..self.base_offset + u64::from(self.records)
+    }
+
     /// The offset of its first record, if it has records.
     pub(crate) fn base_offset(&self) -> Option<u64> {
         (self.records > 0).then_some(self.base_offset)

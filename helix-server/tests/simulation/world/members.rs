@@ -82,7 +82,7 @@ impl World {
     /// Checks that no partition has fewer replicas than were asked for.
     pub(super) fn has_asked_replicas(&self) -> Result<(), String> {
         if self.has_lost_machines {
-            // The plan has announced fewer replicas.
+            // The metadata may have lost requests.
             return Ok(());
         }
         let image = self.image()?;
@@ -92,6 +92,25 @@ impl World {
                 let least = self.witness.asked.least(&(topic.name.clone(), number), partition);
                 if partition.replicas.len() < least {
                     return Err(format!("{}-{number} has fewer than {least} replicas", topic.name));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that partitions have got back the replicas that a recovery has taken.
+    pub(crate) fn has_regained_replicas(&self) -> Result<(), String> {
+        let image = self.image()?;
+        // Two nodes don't make a partition more available.
+        let nodes = Some(image.staying_nodes().count()).filter(|it| *it >= 3).unwrap_or(1);
+        let topics =
+            image.topics().filter(|it| self.witness.promises_replicas() && !it.name.starts_with('_'));
+        for topic in topics {
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                let least =
+                    self.witness.asked.least_ever(&(topic.name.clone(), number), partition).min(nodes);
+                if partition.replicas.len() < least {
+                    return Err(format!("{}-{number} has not got its {least} replicas back", topic.name));
                 }
             }
         }

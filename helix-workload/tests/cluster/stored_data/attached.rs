@@ -26,7 +26,10 @@ pub(crate) fn write(cluster: &Cluster) {
     let lost_id = folders.next().expect("its folder").or_panic().file_name().to_string_lossy().into_owned();
     let url = format!("file://{}", cluster.directory().join(tiered::FOLDER).display());
     let replicas = cluster.ids().len().to_string();
-    run(cluster, &["tier", "attach", &url, "--take-over", "--override-owner", &lost_id, "-r", &replicas]);
+    run(
+        cluster,
+        &["tier", "attach", &url, "--no-gap", "--take-over", "--override-owner", &lost_id, "-r", &replicas],
+    );
 }
 
 pub(crate) fn check(cluster: &Cluster) {

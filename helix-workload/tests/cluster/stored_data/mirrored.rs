@@ -20,14 +20,14 @@ pub(crate) fn write(cluster: &Cluster) {
     }
     run(&source, &["groups", "reset-offsets", "copied", "--topic", "mirror", "--to", "5", "--execute"]);
     run(cluster, &["mirror", "run", "--once", "--source", &source.bootstrap()]);
-    run(cluster, &["mirror", "promote", "promoted", "--force"]);
+    run(cluster, &["mirror", "promote", "promoted", "--force", "--no-gap"]);
     contents::write(cluster, "promoted", 1);
 }
 
 pub(crate) fn check(cluster: &Cluster) {
     let offsets = run(cluster, &["groups", "describe", "copied"]).to_string();
     assert_eq!(offsets.matches("\"offset\":5,").count(), PARTITIONS as usize, "{offsets}");
-    let ends = run(cluster, &["mirror", "promote", "--all", "--force"]).to_string();
+    let ends = run(cluster, &["mirror", "promote", "mirror", "promoted", "--force", "--no-gap"]).to_string();
     assert_eq!(ends.matches(&format!("\"end\":{MESSAGES}")).count(), 2 * PARTITIONS as usize, "{ends}");
     contents::write(cluster, "mirror", 1);
     for topic in TOPICS {

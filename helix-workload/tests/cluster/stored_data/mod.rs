@@ -12,6 +12,7 @@ mod assigned;
 mod attached;
 mod contents;
 mod demoted;
+mod gapped;
 mod ledger;
 mod mirrored;
 mod moved;
@@ -100,6 +101,9 @@ fn open(stored: &str) {
     if version >= attached::FROM {
         attached::check(&cluster);
     }
+    if version >= gapped::FROM {
+        gapped::check(&cluster);
+    }
     if version >= via_store::FROM {
         via_store::check(&cluster);
     }
@@ -134,6 +138,7 @@ fn data_of_this_version_can_be_opened() {
         mirrored::write(&cluster);
         tiered::write(&cluster);
         attached::write(&cluster);
+        gapped::write(&cluster);
         untiered::write(&cluster);
         via_store::write(&cluster);
         registered::write(&cluster);
@@ -154,6 +159,7 @@ fn data_of_this_version_can_be_opened() {
         registered::check(&cluster);
         via_store::check(&cluster);
         attached::check(&cluster);
+        gapped::check(&cluster);
         tiered::check(&cluster);
         untiered::check(&cluster);
         demoted::check(&cluster);

@@ -4,15 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
+use super::summary;
 use crate::commands::output::counted;
 use crate::commands::table::Table;
+use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
-use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, GroupPlan, Loss, Plan, Progress, Step};
+use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, GroupPlan, Loss, Plan, Port, Progress, Step};
 
 pub(super) const SLOW: &str = "the lost nodes leave once their replicas are copied, at the rate of \
     helix.move.bytes.per.second: see `helix-server node status`. If you interrupt this command, run it again later";
 
-pub(super) fn of_plan(plan: &Plan) -> String {
+const DETAILS: &str = "--details shows each partition with its copies.\n";
+
+pub(super) fn of_plan(plan: &Plan, has_details: bool) -> String {
     let made_by =
         plan.made_by.as_ref().map(|(node, cluster)| format!("Asked node {node} of cluster {cluster}.\n"));
     let mut text = made_by.unwrap_or_default();
@@ -31,9 +35,13 @@ pub(super) fn of_plan(plan: &Plan) -> String {
         text += "\nOnly if that is impossible:\n";
     }
     if plan.groups().next().is_some() {
-        text += &format!("\n{}", table(plan));
+        text +=
+            &format!("\n{}", if has_details { table(plan).to_string() } else { summary::of(plan) + DETAILS });
     }
     text.extend(warnings(plan).map(|warning| format!("\n{warning}\n")));
+    if plan.refusal().is_some() {
+        return text;
+    }
     if !plan.lost.is_empty() {
         text += &format!(
             "\nThe cluster removes {}, and reassigns {}.\n",
@@ -49,7 +57,7 @@ pub(super) fn of_plan(plan: &Plan) -> String {
     }
     if plan.with_fewer_replicas > 0 {
         text += &format!(
-            "Too few nodes remain, so {} will have fewer replicas.\n",
+            "Too few nodes remain, so {} will have fewer replicas until you add nodes.\n",
             counted(plan.with_fewer_replicas, "partition")
         );
     }
@@ -85,12 +93,18 @@ fn of_corruption(plan: &Plan) -> String {
 /// What the table doesn't show. The confirmation repeats it.
 fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     let metadata = plan.metadata.as_ref().filter(|it| it.loss != Loss::None).map(|_| {
-        "The latest changes of the metadata may be LOST: new topics, configurations, users and ACLs vanish, and \
-         deleted ones return. An earlier, shorter retention deletes records at once, unless their topic is tiered."
-            .to_owned()
+        let retention = match plan.finishes_itself {
+            true => "Retention and compaction then wait until you release them.",
+            false => "Below feature level 26, an earlier, shorter retention deletes untiered records at once.",
+        };
+        format!(
+            "The latest changes of the metadata may be LOST: new topics, configurations, users and ACLs vanish, and \
+             deleted ones return. {retention}"
+        )
     });
     [
         metadata,
+        plan.lacks_groups.then(|| "Some groups are unknown until their coordinators are back. Their offsets may then widen the gaps.".to_owned()),
         of_older_metadata(plan),
         of_former_disks(plan),
         of_transactions(plan),
@@ -165,11 +179,13 @@ fn without_history(plan: &Plan) -> Option<String> {
 fn table(plan: &Plan) -> Table {
     let mut groups = Vec::from_iter(plan.groups());
     groups.sort_by_key(|it| (!it.topic.is_empty(), it.loss != Loss::None));
-    let mut table = Table::new(&["partition", "copies", "choice", "loss"]);
+    let mut table = Table::new(&["partition", "copies", "choice", "loss", "continues_at", "groups"]);
     for it in groups {
         table.row(
             [it.name(), it.describe_copies(), it.choice.to_string(), it.describe_loss()]
-                .map(|cell| json!(cell)),
+                .map(|cell| json!(cell))
+                .into_iter()
+                .chain([json!(it.continues_at), json!(it.groups)]),
         );
     }
     table
@@ -184,6 +200,10 @@ pub(super) fn next_command(plan: &Plan) -> String {
     }));
     if plan.refusal().is_some() {
         String::new()
+    } else if let Some(Port { node, host, port, .. }) = plan.serving.first() {
+        format!(
+            "\nNode {node} responds at {host}:{port} with its disk. Repair the network between the nodes.\n"
+        )
     } else if down != plan.lost {
         let list = Vec::from_iter(down.iter().map(ToString::to_string)).join(",");
         format!("\nIf nothing can bring {} back, add --lost {list} --execute.\n", nodes(&down))
@@ -245,20 +265,51 @@ pub(super) fn offline(progress: &Progress) -> String {
     }
 }
 
-pub(super) fn conclusion(executed: &[Plan]) -> String {
+pub(super) fn conclusion(executed: &[Plan], with_gaps: Vec<GroupPlan>) -> String {
     let mut text = "\nEvery partition has a leader.\n".to_owned();
+    if !with_gaps.is_empty() {
+        let table = summary::of(&Plan { partitions: with_gaps, ..Plan::default() });
+        text +=
+            &format!("These continue after a gap, which `helix-server topics describe` shows:\n\n{table}\n");
+    }
     if executed.iter().any(|plan| !plan.lost.is_empty()) {
         text += "The cluster now refuses the disks of the lost nodes. If one turns up, `helix-server export` reads its records.\n";
     }
-    if executed.iter().any(|plan| plan.with_fewer_replicas > 0) {
-        text +=
-            "Add nodes, and then restore the replicas with `topics alter TOPIC --replication-factor N`.\n";
-    }
-    if executed.iter().flat_map(|plan| &plan.partitions).any(|it| it.loss != Loss::None) {
-        text += "Lost offsets are used again. A group that had read beyond \"unknown from N on\" would skip new records, so move it \
-                 back: `groups reset-offsets GROUP --topic TOPIC:PARTITION --to N --execute`.\n";
-    }
-    text
+    let steps = Vec::from_iter(left_to_do(executed).map(|step| format!("* {step}\n")));
+    text + if steps.is_empty() { "Nothing is left to do.\n" } else { "\nLeft to do:\n" } + &steps.concat()
+}
+
+fn left_to_do(executed: &[Plan]) -> impl Iterator<Item = &'static str> {
+    let any = |holds: fn(&Plan) -> bool| executed.iter().any(holds);
+    let finishes_itself = executed.last().is_some_and(|it| it.finishes_itself);
+    let repeats_offsets = any(|plan| {
+        let is_of_users =
+            |it: &&GroupPlan| ![GROUPS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&&*it.topic);
+        let mut partitions = plan.partitions.iter().filter(is_of_users);
+        partitions.any(|it| matches!(it.loss, Loss::Unknown { .. }) && it.continues_at.is_none())
+    });
+    let steps = [
+        (
+            any(|it| it.with_fewer_replicas > 0),
+            match finishes_itself {
+                true => "Add nodes. The topics then get their replicas back.",
+                false => {
+                    "Add nodes, and then restore the replicas with `topics alter TOPIC --replication-factor N`."
+                }
+            },
+        ),
+        (
+            executed.last().is_some_and(|it| it.is_holding),
+            "Run `helix-server cluster release`: retention and compaction wait for it.",
+        ),
+        (any(|it| of_transactions(it).is_some()), "Restart the transactional producers that are fenced."),
+        (
+            repeats_offsets,
+            "Move back the groups that had read beyond a loss without a gap, or they skip new records: \
+             `groups reset-offsets GROUP --topic TOPIC:PARTITION --to N --execute`.",
+        ),
+    ];
+    steps.into_iter().filter_map(|(is_left, step)| is_left.then_some(step))
 }
 
 fn nodes(all: &BTreeSet<NodeId>) -> String {

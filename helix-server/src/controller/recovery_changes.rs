@@ -1,0 +1,192 @@
+//! Applies the commands that change what recoveries have left behind.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use helix_raft::{GroupId, planted};
+use uuid::Uuid;
+
+use super::attachments::Attachment;
+use super::commands::{CommandResult, MetadataCommand, NewTopic};
+use super::image::{ClusterImage, TopicImage};
+use super::internal_topics::is_coordinated;
+use super::recoveries::{PartitionId, Recoveries};
+use crate::ops::losses::{Lost, with_loss};
+
+impl ClusterImage {
+    pub(crate) const fn recoveries(&self) -> &Recoveries {
+        &self.recoveries
+    }
+
+    /// Whether the topic's retention and compaction wait for the operator.
+    pub(crate) fn is_held(&self, topic: &TopicImage) -> bool {
+        let is_earlier = |end| topic.partitions.first().is_some_and(|it| it.group < end);
+        self.recoveries.held_below.is_some_and(is_earlier) && !is_coordinated(topic)
+    }
+
+    /// Lost entries may have raised any retention, or withdrawn the order to delete a history.
+    pub(super) fn hold_retention(&mut self) {
+        self.recoveries.held_below = (!planted("old-retention-goes-on")).then_some(GroupId(self.next_group));
+        self.history_deletions.clear();
+    }
+
+    pub(super) fn set_losses(&mut self, changes: Vec<(PartitionId, Vec<Lost>)>) {
+        for (partition, losses) in changes {
+            let Some(group) = self.group_of(partition) else { continue };
+            let all = Arc::make_mut(&mut self.recoveries.losses);
+            match losses.is_empty() {
+                true => all.remove(&group),
+                false => all.insert(group, losses),
+            };
+        }
+    }
+
+    pub(super) fn create_after_loss(
+        &mut self,
+        topic: NewTopic,
+        history: Vec<Attachment>,
+        losses: &[Lost],
+    ) -> CommandResult {
+        let new = Some(topic.topic_id).filter(|id| self.topic(*id).is_none());
+        let outcome = self.create_attached(topic, history)?;
+        new.into_iter().for_each(|topic_id| self.add_losses(topic_id, losses));
+        Ok(outcome)
+    }
+
+    /// A second promotion leaves no gap, because producers may have written since the first.
+    pub(super) fn promote_after_loss(
+        &mut self,
+        topic_id: Uuid,
+        change: MetadataCommand,
+        losses: &[Lost],
+    ) -> CommandResult {
+        let is_mirror = |image: &Self| image.topic(topic_id).is_some_and(|it| it.is_mirror());
+        let (was_mirror, outcome) = (is_mirror(self), self.apply(change)?);
+        if was_mirror && !is_mirror(self) {
+            self.add_losses(topic_id, losses);
+        }
+        Ok(outcome)
+    }
+
+    /// Adds one loss to each partition of a topic.
+    fn add_losses(&mut self, topic_id: Uuid, losses: &[Lost]) {
+        let change = |(number, loss): (u32, &Lost)| {
+            let earlier = self.recoveries.losses_of(self.group_of((topic_id, number))?);
+            Some(((topic_id, number), with_loss(earlier, loss)))
+        };
+        self.set_losses((0..).zip(losses).filter_map(change).collect());
+    }
+
+    /// These partitions are about to lose replicas. A factor from an earlier recovery may be higher.
+    pub(super) fn keep_factors(&mut self, partitions: &[(PartitionId, u16)]) {
+        for &(partition, factor) in partitions {
+            let Some(group) = self.group_of(partition) else { continue };
+            let kept = Arc::make_mut(&mut self.recoveries.factors).entry(group).or_default();
+            *kept = factor.max(*kept);
+        }
+    }
+
+    pub(super) fn limit_factors(&mut self, partitions: &[(PartitionId, u16)]) {
+        for &(partition, factor) in partitions {
+            self.group_of(partition)
+                .into_iter()
+                .for_each(|group| self.recoveries.limit_factor(group, factor));
+        }
+    }
+
+    pub(super) fn note_reached(&mut self, ends: &[(PartitionId, i64)]) {
+        for &(partition, end) in ends {
+            let Some(group) = self.group_of(partition) else { continue };
+            let known = Arc::make_mut(&mut self.recoveries.reached).entry(group).or_default();
+            *known = end.max(*known);
+        }
+    }
+
+    pub(super) fn correct_gap(&mut self, partition: PartitionId, gap: &Range<i64>) {
+        let Some(group) = self.group_of(partition) else { return };
+        let mut losses = self.recoveries.losses_of(group).to_vec();
+        if let Some(planned) = losses.last_mut().filter(|it| it.gap.end == gap.end) {
+            planned.gap.start = gap.start.max(planned.gap.start);
+        }
+        self.set_losses(vec![(partition, losses)]);
+    }
+
+    pub(super) fn apply_with_default_factor(&mut self, command: MetadataCommand) -> CommandResult {
+        let (first, outcome) = (self.next_group, self.apply(command));
+        self.recoveries.follow_default(first..self.next_group);
+        outcome
+    }
+
+    fn group_of(&self, (topic_id, number): PartitionId) -> Option<GroupId> {
+        Some(self.topic(topic_id)?.partitions.get(number as usize)?.group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use helix_raft::TAKEOVER_TERMS;
+
+    use super::*;
+    use crate::controller::commands::LevelChange;
+    use crate::controller::image::tests::topic;
+    use crate::controller::moves::{Reason, Reassignment};
+    use crate::controller::registration::tests::node;
+    use crate::ids::NodeId;
+    use crate::levels::{HELIX_VERSION, Level};
+
+    fn cluster(level: Level) -> ClusterImage {
+        let (mut image, levels) = (ClusterImage::empty(), [(HELIX_VERSION, level)].into_iter().collect());
+        image.apply(node(1, 100, 1, Level::NEWEST)).unwrap();
+        image.apply(MetadataCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
+        image
+    }
+
+    fn factors(image: &ClusterImage, name: &str) -> Vec<Option<usize>> {
+        let partitions = &image.topic_named(name).unwrap().partitions;
+        partitions.iter().map(|it| image.recoveries().factor_of(it.group, 3)).collect()
+    }
+
+    #[test]
+    fn a_factor_lasts_until_an_operator_chooses_one() {
+        let mut image = cluster(Level::RECOVERIES);
+        image.apply_with_default_factor(topic("a", 3, 1)).unwrap();
+        image.apply(topic("b", 1, 1)).unwrap();
+        let [a, b] = ["a", "b"].map(|name| image.topic_named(name).unwrap().topic_id);
+        assert_eq!((factors(&image, "a"), factors(&image, "b")), (vec![Some(3); 3], vec![None]));
+
+        image.keep_factors(&[((b, 0), 5), ((b, 0), 2)]);
+        let by_hand =
+            Reassignment { topic_id: a, partition: 1, replicas: Some(vec![NodeId(1)]), expected: None };
+        image.apply(MetadataCommand::Move { reason: Reason::Operator, partitions: vec![by_hand] }).unwrap();
+        for (topic_id, total) in [(a, 4), (b, 2)] {
+            image.apply(MetadataCommand::CreatePartitions { topic_id, total, assignments: None }).unwrap();
+        }
+        assert_eq!(factors(&image, "a"), [Some(3), Some(1), Some(3), Some(3)]);
+        assert_eq!(factors(&image, "b"), [Some(5); 2]);
+        assert_eq!(ClusterImage::decode(&image.encode()).unwrap(), image);
+
+        image.limit_factors(&[((b, 0), 2), ((b, 1), 7)]);
+        assert_eq!(factors(&image, "b"), [Some(2), Some(5)]);
+        for topic_id in [a, b] {
+            image.apply(MetadataCommand::DeleteTopic { topic_id }).unwrap();
+        }
+        assert!(!image.recoveries().has_factors());
+    }
+
+    #[test]
+    fn only_a_takeover_holds_topics_and_only_the_earlier_ones() {
+        for (level, terms, is_held) in [
+            (Level::RECOVERIES, TAKEOVER_TERMS, true),
+            (Level::RECOVERIES, 1, false),
+            (Level::SAFE_DEFAULTS, TAKEOVER_TERMS, false),
+        ] {
+            let mut image = cluster(level);
+            image.note_term(1);
+            image.apply(topic("a", 1, 1)).unwrap();
+            image.note_term(1 + terms);
+            image.apply(topic("b", 1, 1)).unwrap();
+            let held = ["a", "b"].map(|name| image.is_held(image.topic_named(name).unwrap()));
+            assert_eq!(held, [is_held, false]);
+        }
+    }
+}
