@@ -69,7 +69,8 @@ impl Level {
     pub const SHARED_OBJECTS: Self = Self(24);
     /// Adds tiered history that is deleted when its topic turns tiering off.
     pub const SAFE_DEFAULTS: Self = Self(25);
-    /// Adds what a recovery leaves behind: losses with their gaps, replication factors, and the hold on retention.
+    /// Adds what a recovery leaves behind: losses with their gaps, replication factors, and the hold on
+    /// retention.
     pub const RECOVERIES: Self = Self(26);
     /// The highest level that this release supports.
     pub const NEWEST: Self = Self::RECOVERIES;

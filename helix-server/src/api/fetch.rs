@@ -50,7 +50,8 @@ const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 /// The most unknown or forbidden partitions in a session. Each is in every response, however small the
 /// request.
 pub(super) const MAX_UNKNOWN_IN_SESSION: usize = 1000;
-/// First version that kafka-go's reader doesn't use. It goes back to offset 1 after a response without records.
+/// First version that kafka-go's reader doesn't use. It goes back to offset 1 after a response without
+/// records.
 const GAPS_VERSION: i16 = 11;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;

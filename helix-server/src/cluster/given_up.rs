@@ -1,7 +1,7 @@
 //! Tracks for how long a node has served without a break.
 //!
-//! An operator may have taken a cut network for lost machines. The nodes that have served all the time then have
-//! records that the others lack.
+//! An operator may have taken a cut network for lost machines. The nodes that have served all the time then
+//! have records that the others lack.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -28,8 +28,8 @@ impl Service {
         self.0.lock().as_ref().is_some_and(|span| now - *span.end() <= BREAK)
     }
 
-    /// Whether it has served since before it lost the refusing node, which was `missed_for` long enough to give
-    /// others up.
+    /// Whether it has served since before it lost the refusing node, which was `missed_for` long enough to
+    /// give others up.
     pub(crate) fn has_outlasted(&self, missed_for: Duration, now: Instant) -> bool {
         let lasts =
             |span: &RangeInclusive<Instant>| now - *span.end() <= BREAK && now - *span.start() > missed_for;

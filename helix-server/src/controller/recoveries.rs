@@ -75,7 +75,8 @@ impl Recoveries {
         self.held_below = None;
     }
 
-    /// An operator has chosen the number of its replicas. It keeps a lower one, in case that move is cancelled.
+    /// An operator has chosen the number of its replicas. It keeps a lower one, in case that move is
+    /// cancelled.
     pub(super) fn limit_factor(&mut self, group: GroupId, chosen: u16) {
         let Some(wanted) = self.factor_of(group, USUAL_FACTOR) else { return };
         self.forget_factor(group);

@@ -298,7 +298,8 @@ fn promotion(pins: &Pins) -> Vec<(&str, Option<&str>)> {
     OF_MIRRORS.iter().chain(&pins.needless).map(|name| (*name, None)).collect()
 }
 
-/// Makes mirrors writable, for good. Those that may lack records have `gaps`. A dry run only finds out whether the cluster would refuse any.
+/// Makes mirrors writable, for good. Those that may lack records have `gaps`. A dry run only finds out
+/// whether the cluster would refuse any.
 pub(crate) async fn promote(
     helix: &mut Site,
     mirrors: &[(&String, Uuid)],

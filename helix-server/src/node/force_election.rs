@@ -78,7 +78,8 @@ impl Recovery {
     }
 }
 
-/// Forces the selected partitions of the groups' topic, and gives them time to load: gaps exceed their offsets.
+/// Forces the selected partitions of the groups' topic, and gives them time to load: gaps exceed their
+/// offsets.
 async fn force_groups(
     broker: &Broker,
     image: &ClusterImage,

@@ -43,8 +43,8 @@ pub(crate) const fn is_news(end: i64, reached: i64) -> bool {
 pub(crate) const PERIODS_MS: [i64; 3] = [60_000, 3_600_000, 86_400_000];
 /// A burst says little of a time that is longer by more than this factor.
 const BURST_FACTOR: f64 = 60.0;
-/// A copy may be restored twice, and nothing in it tells. So the margin grows by this times the root of its age
-/// in seconds: by 1.2 million in an hour, and 6 million in a day.
+/// A copy may be restored twice, and nothing in it tells. So the margin grows by this times the root of its
+/// age in seconds: by 1.2 million in an hour, and 6 million in a day.
 const AGE_FACTOR: f64 = 20_000.0;
 
 /// How fast a partition grew before a backup, a mirror or its tiered history ended.

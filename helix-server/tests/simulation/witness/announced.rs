@@ -22,7 +22,8 @@ pub(super) struct Announced {
     is_bypassed: bool,
     /// Whether every plan so far was made at a level with gaps and factors; `None` before the first.
     finishes_itself: Option<bool>,
-    /// The offsets that takeovers have lost. Readers may have got beyond them, so no record may get them again.
+    /// The offsets that takeovers have lost. Readers may have got beyond them, so no record may get them
+    /// again.
     closed: BTreeMap<GroupId, Vec<Range<u64>>>,
     /// The committed entries without records that lead over such offsets.
     gaps: BTreeMap<GroupId, Vec<Range<u64>>>,
