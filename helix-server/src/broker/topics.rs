@@ -94,7 +94,7 @@ impl Broker {
 
     /// Creates topics concurrently, and waits for a limited time until their partitions have leaders. Returns
     /// the outcomes in the order of the topics. Missing leaders are not an error. `takes_default` tells
-    /// whether nobody has named a topic's replication factor.
+    /// whether a topic takes the default replication factor.
     pub(crate) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
