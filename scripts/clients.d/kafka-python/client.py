@@ -1,6 +1,7 @@
 """kafka-python: pure Python."""
 
 import sys
+from contextlib import closing
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).parent.parent / "common"))
@@ -15,6 +16,8 @@ from harness import DEADLINE_S, WINDOW, Record, wait_until
 POLL_MS = 200
 # A poll that ends between the two steps of joining a group leaves this client waiting for ever: it gets time enough.
 GROUP_POLL_MS = 3000
+# A member that leaves while its coordinator moves stays in the group until its session ends.
+AFTER_A_MOVE = ("NotCoordinatorError", "CoordinatorLoadInProgressError", "NonEmptyGroupError")
 
 
 class Tokens(AbstractTokenProvider):
@@ -148,7 +151,15 @@ class KafkaPython(harness.Client):
         return found["group_state"], len(found["members"])
 
     def delete_group(self, group):
-        self.admin.delete_groups([group])
+        def is_deleted() -> bool:
+            # It returns errors, repeats nothing, and never forgets a coordinator that has moved.
+            with closing(KafkaAdminClient(bootstrap_servers=self.bootstrap, **harness.login(TOKENS))) as admin:
+                outcome = admin.delete_groups([group])[group]
+            print(f"deleting {group}: {outcome}", file=sys.stderr)
+            harness.expect(outcome in ("OK", *AFTER_A_MOVE), f"the deletion fails with {outcome}")
+            return outcome == "OK"
+
+        wait_until(f"the deletion of {group}", is_deleted)
 
     def produce(self, topic, records, codec, **settings):
         compression = None if codec == "none" else codec
