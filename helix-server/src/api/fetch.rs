@@ -2,39 +2,30 @@
 //! (KIP-227).
 
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::{maybe_done, select};
-use helix_raft::planted;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, FetchRequest, TopicName};
+use kafka_protocol::messages::{FetchRequest, TopicName};
 use tokio::time::Instant;
-use tracing::warn;
 use uuid::Uuid;
 
 use super::context::{Services, Session};
-use super::fetch_encode::{EpochEnd, FetchReply, FetchedPartition, FetchedTopic};
+use super::fetch_encode::{FetchReply, FetchedPartition, FetchedTopic};
+use super::fetch_options::FetchOptions;
 use super::fetch_plan::{self, FetchPlan, PlannedPartition, SessionPart};
+use super::fetch_read::{Round, read_all};
 use super::leader_endpoints::leader_endpoints;
 use super::reading_pace::ReadingPace;
 use super::request::{PendingOutcome, Reply, Request, Started, decode};
 use super::rights::RightsVersion;
 use super::{fetch_doubts, fetch_history};
-use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together, with_aborted};
+use crate::broker::fetch::Reach;
 use crate::broker::fetch_sessions::{Parking, PartitionSummary, RequestedPartition, TopicKey};
 use crate::broker::{Broker, Budgets, steering};
 use crate::budget::{Pause, Permit};
-use crate::config::BrokerConfig;
-use crate::ids::NodeId;
-use crate::ops::conditions::Fitness;
 use crate::ops::metrics::RequestKind;
-use crate::partition::reader::records::end_of_clean_section;
-use crate::partition::reader::trimmed_end;
-use crate::partition::slices::Slice;
-use crate::partition::transactions::Aborted;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
-use crate::tier::read::MAX_LOADS;
 use crate::watch;
 
 /// A fetch that waits for memory asks for at most this fraction of all that fetches have (one eighth).
@@ -50,60 +41,9 @@ const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 /// The most unknown or forbidden partitions in a session. Each is in every response, however small the
 /// request.
 pub(super) const MAX_UNKNOWN_IN_SESSION: usize = 1000;
-/// First version that kafka-go's reader doesn't use. It goes back to offset 1 after a response without
-/// records.
-const GAPS_VERSION: i16 = 11;
-/// First version whose responses name the current leader (KIP-951).
-const LEADER_HINT_VERSION: i16 = 16;
 
 /// As in Kafka, a fetch that has nothing yet waits this long for the store, even if its client allows less.
 const MIN_REMOTE_WAIT: Duration = Duration::from_millis(500);
-
-/// How a client wants to read.
-struct FetchOptions {
-    read_committed: bool,
-    /// The client's rack. Followers serve only clients that send one, or that are steered.
-    rack: Option<String>,
-    /// The client id names a rack, so the client may take a follower for the leader.
-    is_steered: bool,
-    leader_hints: bool,
-    /// The client gets a gap that no record follows yet, and so reaches the end.
-    takes_gaps: bool,
-    max_wait: Duration,
-    min_bytes: usize,
-    max_bytes: usize,
-    /// The client has used up its quota, and gets no records.
-    is_throttled: bool,
-    /// The client has taken long to read a response.
-    is_slow: bool,
-    /// The client fetches without long pauses, so reading ahead pays.
-    prefetches: bool,
-}
-
-impl FetchOptions {
-    fn of(request: &FetchRequest, version: i16, config: &BrokerConfig, pace: &ReadingPace) -> Self {
-        let min_bytes = request.min_bytes.max(0) as usize;
-        let window_bytes = pace.fetch_window_bytes().max(min_bytes);
-        Self {
-            read_committed: request.isolation_level == 1,
-            rack: (!request.rack_id.is_empty()).then(|| request.rack_id.to_string()),
-            is_steered: false,
-            leader_hints: version >= LEADER_HINT_VERSION,
-            takes_gaps: version >= GAPS_VERSION,
-            max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64),
-            min_bytes,
-            max_bytes: (request.max_bytes.max(0) as usize).min(config.fetch_max_bytes).min(window_bytes),
-            is_throttled: false,
-            is_slow: pace.is_slow(),
-            prefetches: pace.is_quick(),
-        }
-    }
-
-    /// Options for a client that has used up its quota: it hears at once that it has to wait.
-    fn throttled(self) -> Self {
-        Self { max_wait: Duration::ZERO, is_throttled: true, ..self }
-    }
-}
 
 /// Decodes a request. The returned future handles it.
 pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
@@ -155,12 +95,7 @@ async fn fetch(
     interrupted: impl Future<Output = ()>,
     pace: &ReadingPace,
 ) -> FetchReply {
-    let mut options = FetchOptions::of(&request, version, &broker.config(), pace);
-    options.is_steered = steering::names_rack(&session.client_id);
-    match broker.fetch_allowance(&session.principal, &session.client_id) {
-        Some(bytes) => options.max_bytes = options.max_bytes.min(bytes.max(1)),
-        None => options = options.throttled(),
-    }
+    let options = FetchOptions::of(broker, session, &request, version, pace);
     let last_epochs = fetch_plan::last_fetched_epochs(broker, &request, version);
     let SessionPart { claim, requested, forgotten } = SessionPart::of(request, version);
     let sessions = broker.fetch_sessions();
@@ -417,139 +352,6 @@ fn views(planned: &[PlannedPartition]) -> impl Iterator<Item = &Arc<PartitionVie
     planned.iter().filter_map(|planned| planned.view.as_ref().ok())
 }
 
-/// The result of reading all partitions once.
-#[derive(Default)]
-struct Round {
-    partitions: Vec<FetchedPartition>,
-    /// The most bytes that were asked for.
-    limit: usize,
-    /// A partition has more records than were read.
-    cut: bool,
-    bytes: usize,
-    /// The bytes that count towards `min_bytes`. If the next batch does not fit into a partition's limit, the
-    /// whole limit counts, since waiting would not help (as in Kafka).
-    countable_bytes: usize,
-    failed: bool,
-    /// A partition refers the client to another replica, or to an earlier offset.
-    redirected: bool,
-    /// A partition waits for the store.
-    is_loading: bool,
-}
-
-async fn read_all(
-    broker: &Broker,
-    planned: &[PlannedPartition],
-    limit: usize,
-    options: &FetchOptions,
-    reach: Reach,
-) -> Round {
-    let (mut reads, mut used) = (Vec::new(), Used::default());
-    let decide = |one: &PlannedPartition| {
-        let view = one.view.as_ref().map_err(|error| *error)?;
-        if let Some(end) = one.diverging {
-            return Ok(Some(Found::Diverging(end)));
-        }
-        let (offset, max_bytes) = (one.requested.fetch_offset, one.requested.max_bytes.max(0) as usize);
-        let until = options.read_committed.then(|| view.last_stable());
-        let found = without_reading(broker, one, view, until, options)?;
-        // The first partition with records gets a batch, wherever that is. Clients take turns with it.
-        if matches!(found, Some(Found::Remote))
-            && reads.is_empty()
-            && let read @ Ok(Found::Records(..)) = from_store(broker, one, limit, reach, &mut used)
-        {
-            return read.map(Some);
-        }
-        if found.is_none() {
-            reads.push(PartitionRead { view: Arc::clone(view), offset, max_bytes, until });
-        }
-        Ok(found)
-    };
-    let decided: Vec<Result<Option<Found>, ResponseError>> = planned.iter().map(decide).collect();
-    // The waiting ones are asked again below.
-    used.loads = 0;
-    let local_reach = if used.bytes > 0 { Reach::Log } else { reach };
-    let results =
-        read_together(broker, reads, limit.saturating_sub(used.bytes), local_reach, options.prefetches).await;
-    used.bytes += results.iter().flatten().map(|slice| slice.bytes).sum::<usize>();
-    let mut results = results.into_iter();
-    let mut round = Round { partitions: Vec::with_capacity(planned.len()), limit, ..Round::default() };
-    for (one, decided) in planned.iter().zip(decided) {
-        let mut partition = FetchedPartition::new(one.requested.key.partition, options.read_committed);
-        let max_bytes = limit.saturating_sub(round.bytes).min(one.requested.max_bytes.max(0) as usize);
-        let outcome = match decided.transpose() {
-            Some(outcome) => outcome,
-            None => {
-                after_reading(broker, one, results.next().unwrap_or(Err(FetchError::Stopping)), options).await
-            }
-        };
-        let is_remote = matches!(outcome, Ok(Found::Remote));
-        let outcome = if is_remote { from_store(broker, one, limit, reach, &mut used) } else { outcome };
-        let reach_after_gap = if round.bytes > 0 && reach == Reach::AnyBatch { Reach::Log } else { reach };
-        let outcome =
-            past_gap(broker, one, outcome, limit.saturating_sub(used.bytes), options, reach_after_gap).await;
-        if let Ok(view) = &one.view {
-            partition.last_stable_offset = view.last_stable();
-            partition.high_watermark = view.high_watermark();
-            partition.log_start_offset = view.log_start();
-        }
-        match outcome {
-            Ok(Found::Records(slice, aborted)) => {
-                partition.aborted = options.read_committed.then_some(aborted);
-                round.bytes += slice.bytes;
-                round.cut |= slice.cut;
-                // kafkajs would ask for a gap at the end again at once.
-                if slice.lone_gap_end(one.requested.fetch_offset).is_none() {
-                    round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
-                }
-                partition.records = slice;
-            }
-            Ok(Found::Remote) => round.is_loading = true,
-            Ok(Found::Diverging(end)) => (round.redirected, partition.diverging) = (true, Some(end)),
-            Ok(Found::Redirect(node)) => {
-                round.redirected = true;
-                partition.preferred_replica = Some(node);
-            }
-            Err(error) => {
-                // Clients repeat at once, and the store takes longer to come back.
-                round.failed |= one.exists() && !is_remote;
-                broker.metrics().request_error(ApiKey::Fetch, error.code());
-                partition.error_code = error.code();
-                partition.high_watermark = -1;
-                partition.last_stable_offset = -1;
-                partition.log_start_offset = -1;
-            }
-        }
-        round.partitions.push(partition);
-    }
-    round
-}
-
-/// Replaces a gap after a loss with the records that follow it. kafkajs and kafka-go get past no response that
-/// has only the gap.
-async fn past_gap(
-    broker: &Broker,
-    one: &PlannedPartition,
-    found: Result<Found, ResponseError>,
-    limit: usize,
-    options: &FetchOptions,
-    reach: Reach,
-) -> Result<Found, ResponseError> {
-    let (Ok(Found::Records(slice, _)), Ok(view)) = (&found, &one.view) else { return found };
-    let Some(fetch_offset) = slice.lone_gap_end(one.requested.fetch_offset) else { return found };
-    if fetch_offset >= if options.read_committed { view.last_stable() } else { view.high_watermark() } {
-        return if options.takes_gaps { found } else { Ok(Found::Records(Slice::default(), Vec::new())) };
-    }
-    let requested = RequestedPartition { fetch_offset, ..one.requested.clone() };
-    let after = PlannedPartition { requested, view: one.view.clone(), has_returned: true, ..*one };
-    let mut round = Box::pin(read_all(broker, &[after], limit, options, reach)).await;
-    let read = round.partitions.remove(0);
-    match ResponseError::try_from_code(read.error_code) {
-        Some(error) => Err(error),
-        None if round.is_loading => Ok(Found::Remote),
-        None => Ok(Found::Records(read.records, read.aborted.unwrap_or_default())),
-    }
-}
-
 /// Names the current leader to a client that was refused because this node does not lead or has another epoch.
 fn add_leader_hints(plan: &FetchPlan<'_>, partitions: &mut [FetchedPartition]) {
     let moved = [ResponseError::NotLeaderOrFollower.code(), ResponseError::FencedLeaderEpoch.code()];
@@ -565,135 +367,6 @@ fn add_leader_hints(plan: &FetchPlan<'_>, partitions: &mut [FetchedPartition]) {
     }
 }
 
-/// What a partition returns to the client.
-enum Found {
-    /// With `read_committed`, also the aborted transactions among them.
-    Records(Slice, Vec<Aborted>),
-    /// The client should read from this follower, which is in its rack.
-    Redirect(NodeId),
-    /// The client should truncate its log.
-    Diverging(EpochEnd),
-    /// The records have to come from the store.
-    Remote,
-}
-
-impl Found {
-    fn nothing() -> Self {
-        Self::Records(Slice::default(), Vec::new())
-    }
-}
-
-/// What a partition returns without a read; `None` if it has records to read.
-fn without_reading(
-    broker: &Broker,
-    one: &PlannedPartition,
-    view: &PartitionView,
-    until: Option<i64>,
-    options: &FetchOptions,
-) -> Result<Option<Found>, ResponseError> {
-    // This node may have lost the leadership while the request waited.
-    let (leads, offset) = (view.leadership().serving, one.requested.fetch_offset);
-    let as_follower = one.may_follow && view.is_following() && broker.fitness(broker.node()) < Fitness::Slow;
-    if !leads && !as_follower {
-        return Err(ResponseError::NotLeaderOrFollower);
-    }
-    // Offsets past a follower's end are not checked here: the leader did so before it sent the client to
-    // this follower, or this follower has asked it.
-    let knows_end = || leads || (options.is_steered && planted("follower-answers-ends"));
-    if offset < view.log_start() || (offset > view.log_end() && knows_end()) {
-        return out_of_range(view, options).map(Some);
-    }
-    let is_remote = offset < trimmed_end(broker.wal(view), view);
-    if let Some(follower) = one.follower_for(broker, options.rack.as_deref(), is_remote) {
-        return Ok(Some(Found::Redirect(follower)));
-    }
-    let has_nothing = options.is_throttled || offset >= until.unwrap_or_else(|| view.high_watermark());
-    Ok(has_nothing.then(Found::nothing).or(is_remote.then_some(Found::Remote)))
-}
-
-/// The bytes that a round has read, and its partitions that wait for the store.
-#[derive(Default)]
-struct Used {
-    bytes: usize,
-    loads: usize,
-}
-
-/// Segments have neither aborted records nor open transactions.
-fn from_store(
-    broker: &Broker,
-    one: &PlannedPartition,
-    limit: usize,
-    reach: Reach,
-    used: &mut Used,
-) -> Result<Found, ResponseError> {
-    let (view, offset) = (one.view.as_ref().map_err(|error| *error)?, one.requested.fetch_offset);
-    let max_bytes = limit.saturating_sub(used.bytes).min(one.requested.max_bytes.max(0) as usize);
-    if used.loads >= MAX_LOADS {
-        return Ok(Found::Remote);
-    }
-    if reach == Reach::Tail || (max_bytes == 0 && used.bytes > 0) {
-        return Ok(Found::Records(Slice { cut: true, ..Slice::default() }, Vec::new()));
-    }
-    match broker.tier().reader.read(view, offset, max_bytes, used.bytes == 0) {
-        Poll::Pending => {
-            used.loads += 1;
-            Ok(Found::Remote)
-        }
-        Poll::Ready(Err(_)) => Err(ResponseError::KafkaStorageError),
-        Poll::Ready(Ok(slice)) => {
-            used.bytes += slice.bytes;
-            Ok(Found::Records(slice, Vec::new()))
-        }
-    }
-}
-
-async fn after_reading(
-    broker: &Broker,
-    one: &PlannedPartition,
-    read: Result<Slice, FetchError>,
-    options: &FetchOptions,
-) -> Result<Found, ResponseError> {
-    let (view, offset) = (one.view.as_ref().map_err(|error| *error)?, one.requested.fetch_offset);
-    let failed = |error: FetchError| {
-        warn!(group = view.group.0, offset, %error, "fetch failed");
-        ResponseError::KafkaStorageError
-    };
-    // A trim has overtaken the read, or the disk's copy is damaged.
-    let is_trimmed =
-        read.as_ref().is_ok_and(|it| it.bytes == 0) && offset < trimmed_end(broker.wal(view), view);
-    if (is_trimmed || read.is_err()) && offset >= view.log_start() && view.segments().at(offset).is_some() {
-        return Ok(Found::Remote);
-    }
-    let slice = read.map_err(failed)?;
-    let slice = (slice.bytes == 0 && !slice.cut)
-        .then(|| end_of_clean_section(view, offset))
-        .flatten()
-        .unwrap_or(slice);
-    // Retention may have removed the offset during the read.
-    if offset < view.log_start() && !planted("removed-while-read") {
-        out_of_range(view, options)
-    } else if options.read_committed {
-        // If compaction has overtaken the read, the next one gets the records from the clean section.
-        let found = with_aborted(broker, view, offset, slice).await.map_err(failed)?;
-        Ok(found.map_or_else(Found::nothing, |(slice, aborted)| Found::Records(slice, aborted)))
-    } else {
-        Ok(Found::Records(slice, Vec::new()))
-    }
-}
-
-/// Reports an offset out of range, unless this node may be a deposed leader that does not know it yet:
-/// without contact to a majority it returns no records, so that consumers do not reset their offsets. A
-/// client of a follower returns to the leader on this error, but a steered one would believe it. For its next
-/// fetch, the follower asks the leader.
-fn out_of_range(view: &PartitionView, options: &FetchOptions) -> Result<Found, ResponseError> {
-    let may_tell = !options.is_steered || view.leadership().serving || planted("follower-answers-ends");
-    if may_tell && (view.quorum_contact() || view.is_following()) {
-        Err(ResponseError::OffsetOutOfRange)
-    } else {
-        Ok(Found::nothing())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -702,6 +375,7 @@ mod tests {
 
     use super::*;
     use crate::broker::fetch_sessions::PartitionKey;
+    use crate::config::BrokerConfig;
     use crate::config::topic::TopicConfig;
     use crate::partition::view::{Leadership, TailEntry};
 
