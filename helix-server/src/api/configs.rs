@@ -212,6 +212,12 @@ async fn check(
     let subject = subject(broker, &image, kind, name)?;
     if let Subject::Topic(topic) = &subject {
         check_mirror(context, topic, resource.tags(), &requested, replace)?;
+        if is_tagged(resource.tags())
+            && requested.is_empty()
+            && let Some(copied) = gaps::copied(broker, resource.tags(), topic.partitions.len())?
+        {
+            return Ok(Command::CopyGaps(topic.topic_id, copied));
+        }
     }
     let change = resolve(context, &image, &subject, &requested, replace)?;
     if let Subject::Topic(topic) = &subject {

@@ -1,27 +1,55 @@
-//! The gaps that a command sends with a topic that it attaches, restores or promotes by force.
+//! The gaps that a command sends with a topic that it attaches, restores, mirrors or promotes by force.
+
+use std::ops::Range;
+
+use bytes::Bytes;
 
 use super::configs::invalid_request;
 use super::errors::ApiError;
 use crate::broker::Broker;
 use crate::levels::Level;
-use crate::ops::losses::{GAPS_TAG, Gaps, Lost};
+use crate::ops::losses::{CopiedGaps, GAPS_TAG, Gaps, Lost, RECOVERIES_TAG};
 use crate::ops::mirror_fields::{MAX_OFFSET, Tags};
 use crate::versioned;
+
+/// Every node keeps them in memory, and goes through them for each lag.
+const MAX_COPIED_GAPS: usize = 1000;
+const UNFIT: &str = "the gaps don't fit the topic's partitions: run this again";
 
 /// The loss of each of so many partitions; `None` if the request names none. The caller has checked that it
 /// comes from a copier.
 pub(super) fn losses(broker: &Broker, tags: &Tags, partitions: usize) -> Result<Option<Vec<Lost>>, ApiError> {
-    let Some(bytes) = tags.get(&GAPS_TAG) else { return Ok(None) };
-    if broker.image().levels().helix() < Level::RECOVERIES {
-        return Err(invalid_request("a gap needs feature level 26: see `helix-server cluster raise-level`"));
-    }
-    let is_valid = |gaps: &Gaps| {
-        gaps.len() == partitions
-            && gaps.iter().all(|it| (0..=it.end).contains(&it.start) && it.end <= MAX_OFFSET)
-    };
-    let gaps = versioned::decode(bytes).ok().filter(is_valid);
-    let gaps =
-        gaps.ok_or_else(|| invalid_request("the gaps don't fit the topic's partitions: run this again"))?;
+    let Some(bytes) = field(broker, tags, GAPS_TAG)? else { return Ok(None) };
+    let fits = |gaps: &Gaps| gaps.len() == partitions && gaps.iter().all(is_valid);
+    let gaps = versioned::decode(bytes).ok().filter(fits).ok_or_else(|| invalid_request(UNFIT))?;
     let at_ms = broker.env().unix_ms();
     Ok(Some(gaps.into_iter().map(|gap| Lost { gap, at_ms }).collect()))
+}
+
+/// The same for the gaps that a mirror has copied from its source.
+pub(super) fn copied(
+    broker: &Broker,
+    tags: &Tags,
+    partitions: usize,
+) -> Result<Option<CopiedGaps>, ApiError> {
+    let Some(bytes) = field(broker, tags, RECOVERIES_TAG)? else { return Ok(None) };
+    let fits = |(number, losses): &(u32, Vec<Lost>)| {
+        (*number as usize) < partitions
+            && losses.len() <= MAX_COPIED_GAPS
+            && losses.iter().all(|it| is_valid(&it.gap) && !it.gap.is_empty())
+            && losses.is_sorted_by(|one, next| one.gap.end <= next.gap.start)
+    };
+    let all_fit = |all: &CopiedGaps| all.len() <= partitions && all.iter().all(fits);
+    versioned::decode(bytes).ok().filter(all_fit).map(Some).ok_or_else(|| invalid_request(UNFIT))
+}
+
+fn field<'a>(broker: &Broker, tags: &'a Tags, tag: i32) -> Result<Option<&'a Bytes>, ApiError> {
+    if tags.contains_key(&tag) && broker.image().levels().helix() < Level::RECOVERIES {
+        return Err(invalid_request("a gap needs feature level 26: see `helix-server cluster raise-level`"));
+    }
+    Ok(tags.get(&tag))
+}
+
+fn is_valid(gap: &Range<i64>) -> bool {
+    (0..=gap.end).contains(&gap.start) && gap.end <= MAX_OFFSET
 }

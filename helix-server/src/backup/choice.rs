@@ -5,6 +5,7 @@ use uuid::Uuid;
 use super::manifest::{Manifest, Topic};
 use crate::config::topic::REGISTRY;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
+use crate::ops::losses::{CopiedGaps, gaps_before};
 
 pub(crate) struct Choice {
     /// In the destination.
@@ -14,6 +15,8 @@ pub(crate) struct Choice {
     pub(crate) pin: String,
     /// The same for the notes of the mirror, which stay after its promotion.
     pub(super) source_id: Uuid,
+    /// The gaps of earlier losses among its records.
+    pub(crate) gaps: CopiedGaps,
 }
 
 impl Choice {
@@ -30,8 +33,15 @@ impl Manifest {
             name: name.to_owned(),
             pin: format!("backup/{}/{}/{}", self.cluster_id, self.time_ms, topic.id),
             source_id: Uuid::from_u128(topic.id.as_u128() ^ self.time_ms as u128),
+            gaps: self.saved_gaps(&topic),
             topic,
         })
+    }
+
+    fn saved_gaps(&self, topic: &Topic) -> CopiedGaps {
+        let partitions = self.extents.get(&topic.id).into_iter().flatten().zip(&topic.chain.parts);
+        let gaps = partitions.map(|(extent, part)| gaps_before(&extent.losses, part.end));
+        (0..).zip(gaps).filter(|(_, gaps)| !gaps.is_empty()).collect()
     }
 
     /// The time of the round that a mirror is restored from, if that is of the same cluster.

@@ -19,7 +19,10 @@ pub fn read_backup(bytes: &[u8]) {
     }
     if let Ok((mut manifest, rest)) = postcard::take_from_bytes::<Manifest>(&bytes) {
         // A manifest without settings is valid too.
-        manifest.settings = postcard::from_bytes(rest).ok();
+        if let Ok((settings, rest)) = postcard::take_from_bytes(rest) {
+            manifest.settings = Some(settings);
+            manifest.extents = postcard::from_bytes(rest).unwrap_or_default();
+        }
         assert!(Manifest::decode(manifest.round, &manifest.encode()).is_ok());
     }
     drop(fill::step(

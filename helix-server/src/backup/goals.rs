@@ -2,6 +2,7 @@
 
 use super::chain::{Chain, Part};
 use super::extend::{CUT_OFF, Goal};
+use super::manifest::Extent;
 use crate::client::topics::TopicPartition;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Bound, EpochEnds, Found, Lookup};
@@ -46,6 +47,17 @@ impl<'a> Bounds<'a> {
             ends: Bound::HighWatermark.at(site, listing, &all).await,
             stable_ends: Bound::LastStable.at(site, listing, &all).await,
         }
+    }
+
+    /// Brings what is known of a topic's partitions up to date.
+    pub(super) fn extents(&self, name: &str, mut known: Vec<Extent>) -> Vec<Extent> {
+        let listed = &self.listing.topics[name];
+        known.resize_with(listed.leaders.len().max(known.len()), Extent::default);
+        for (partition, extent) in listed.partitions(name).zip(&mut known) {
+            extent.end = self.ends.of(&partition).map_or(extent.end, |end| extent.end.max(*end));
+            extent.losses = listed.losses_of(partition.1).to_vec();
+        }
+        known
     }
 
     /// Those that the chain has not reached, the most urgent first.

@@ -12,6 +12,7 @@ use super::chain::Chain;
 use crate::mirror::access::Access;
 use crate::mirror::cluster_settings::Settings;
 use crate::mirror::settings::Values;
+use crate::ops::losses::{Lost, in_gaps};
 use crate::store::{StoreError, object};
 use crate::versioned;
 
@@ -40,6 +41,23 @@ pub(crate) struct Manifest {
     /// They follow in a frame of their own, which earlier releases neither write nor read.
     #[serde(skip)]
     pub(crate) settings: Option<Settings>,
+    /// By topic id and partition. They follow the settings, in a third frame.
+    #[serde(skip)]
+    pub(crate) extents: BTreeMap<Uuid, Vec<Extent>>,
+}
+
+/// The offsets of a partition in the cluster, whatever its chain has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extent {
+    /// Its highest end. Readers get there even if an open transaction holds up the backup.
+    pub(crate) end: i64,
+    pub(crate) losses: Vec<Lost>,
+}
+
+impl Extent {
+    pub(crate) fn records_after(&self, offset: i64) -> i64 {
+        self.end.saturating_sub(offset).saturating_sub(in_gaps(&self.losses, &(offset..self.end)))
+    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -83,16 +101,28 @@ fn unpack<T: DeserializeOwned>(round: u64, bytes: &Bytes) -> Result<(T, Bytes), 
     Ok((value.ok_or_else(|| StoreError::damaged(&name(round)))?, rest))
 }
 
+/// Takes a frame that earlier releases don't write.
+fn unpack_later<T: DeserializeOwned>(round: u64, rest: &mut Bytes) -> Result<Option<T>, StoreError> {
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let value;
+    (value, *rest) = unpack(round, rest)?;
+    Ok(Some(value))
+}
+
 impl Manifest {
     pub(super) fn encode(&self) -> Bytes {
-        let settings = self.settings.as_ref().map(|it| pack(self.round, it));
-        [pack(self.round, self), settings.unwrap_or_default()].concat().into()
+        let later =
+            self.settings.iter().flat_map(|it| [pack(self.round, it), pack(self.round, &self.extents)]);
+        Vec::from_iter([pack(self.round, self)].into_iter().chain(later)).concat().into()
     }
 
     pub(super) fn decode(round: u64, bytes: &Bytes) -> Result<Self, StoreError> {
-        let (manifest, rest) = unpack(round, bytes)?;
-        let settings = if rest.is_empty() { None } else { Some(unpack(round, &rest)?.0) };
-        Ok(Self { settings, ..manifest })
+        let (manifest, mut rest) = unpack(round, bytes)?;
+        let settings = unpack_later(round, &mut rest)?;
+        let extents = unpack_later(round, &mut rest)?.unwrap_or_default();
+        Ok(Self { settings, extents, ..manifest })
     }
 
     pub(crate) fn chains(&self) -> impl Iterator<Item = &Chain> {

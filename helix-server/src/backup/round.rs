@@ -175,6 +175,11 @@ impl<'a> Saver<'a> {
             Bounds::ask(&mut self.site, listing, topics.iter().map(|(name, it)| (name, &it.chain))).await,
             Bounds::ask(&mut self.site, listing, successors).await,
         ];
+        let mut known = std::mem::take(&mut self.manifest.extents);
+        let extents = |(name, it): (&String, &Topic)| {
+            (it.id, bounds[0].extents(name, known.remove(&it.id).unwrap_or_default()))
+        };
+        self.manifest.extents = topics.iter().map(extents).collect_map();
         let mut queue = VecDeque::new();
         for (name, topic) in topics {
             // Earlier manifests keep the records before a gap.

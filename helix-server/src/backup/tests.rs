@@ -5,7 +5,7 @@ use object_store::PutMode;
 
 use super::catalog::{self, Catalog, RoundError};
 use super::chain::{Chain, Part};
-use super::manifest::{self, Manifest, Topic};
+use super::manifest::{self, Extent, Manifest, Topic};
 use super::replay::replay;
 use crate::store::Store;
 use crate::store::object::Builder;
@@ -80,6 +80,18 @@ async fn only_expired_rounds_and_their_chains_go_and_a_paused_rival_ends() {
     for (time_ms, round) in [(39, None), (40, Some(4)), (50, Some(5)), (69, Some(5)), (99, Some(7))] {
         assert_eq!(catalog.at(time_ms).await.unwrap().map(|it| it.round), round);
     }
+}
+
+#[test]
+fn a_manifest_is_read_with_its_later_frames_and_without_them() {
+    let extents = [(uuid::Uuid::max(), vec![Extent { end: 7, losses: Vec::new() }])].into();
+    let bytes = Manifest { settings: Some(Default::default()), extents, ..Manifest::default() }.encode();
+    let read = |length| {
+        let manifest = Manifest::decode(0, &bytes.slice(..length)).ok()?;
+        Some((manifest.settings.is_some(), manifest.extents.values().flatten().map(|it| it.end).sum()))
+    };
+    let whole_frames = Vec::from_iter((0..=bytes.len()).filter_map(read));
+    assert_eq!(whole_frames, [(false, 0), (true, 0), (true, 7)]);
 }
 
 #[test]

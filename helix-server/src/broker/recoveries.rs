@@ -13,10 +13,11 @@ use crate::config::topic::TopicConfig;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::later_commands::Command;
 use crate::controller::recoveries::PartitionId;
-use crate::ids::NodeId;
+use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
 use crate::ops::losses::{Lost, RecoveryReport};
 use crate::ops::move_report::Warning;
+use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 
 const PARTITIONS_PER_COMMAND: usize = 1000;
@@ -26,6 +27,7 @@ impl Broker {
     /// A client that read now could take the end before the gap for the real one, and be reset.
     pub(super) fn awaits_gap(&self, view: &PartitionView) -> bool {
         view.high_watermark() < self.parts.image.load().recoveries().continues_at(view.group)
+            && !self.hosted().is_mirror(view.group)
     }
 
     pub(crate) fn recovery_report(&self) -> RecoveryReport {
@@ -144,17 +146,36 @@ impl Broker {
         })
     }
 
+    /// Blocks on the logs.
     fn waiting_erasures(&self, image: &ClusterImage) -> Option<String> {
-        let has_deadline = |topic: &&Arc<TopicImage>| {
+        let with_deadline = image.topics().filter(|it| image.is_held(it)).filter_map(|topic| {
             let config = TopicConfig::resolve(&topic.configs, &self.config());
-            image.is_held(topic) && config.compacts && config.compaction.max_lag_ms < i64::MAX
+            let lag_ms = config.compaction.max_lag_ms;
+            (config.compacts && lag_ms < i64::MAX).then_some((topic, lag_ms))
+        });
+        let waiting = Vec::from_iter(with_deadline);
+        let is_overdue = |(topic, lag_ms): &&(&Arc<TopicImage>, i64)| {
+            topic.partitions.iter().any(|it| self.uncompacted_for_ms(it.group) > Some(*lag_ms))
         };
-        let mut topics = image.topics().filter(has_deadline);
-        let first = &topics.next()?.name;
+        let overdue = Vec::from_iter(waiting.iter().filter(is_overdue).map(|(topic, _)| &topic.name));
+        let on_this_node = match overdue.first() {
+            Some(first) => format!("they are overdue in {} topic(s) such as {first}", overdue.len()),
+            None => "none is overdue yet".to_owned(),
+        };
         Some(format!(
-            " Erasures by max.compaction.lag.ms wait too, in {} topic(s) such as {first}.",
-            1 + topics.count()
+            " Erasures by max.compaction.lag.ms wait too, in {} topic(s) such as {}. On node {}, {on_this_node}.",
+            waiting.len(),
+            waiting.first()?.0.name,
+            self.node()
         ))
+    }
+
+    /// The age of the first record that no pass has seen, in this node's replica.
+    fn uncompacted_for_ms(&self, group: GroupId) -> Option<i64> {
+        let view = self.partition(group)?;
+        let first =
+            Some(view.clean_section().end.max(view.log_start())).filter(|it| *it < view.high_watermark())?;
+        Some(self.env().unix_ms().saturating_sub(by_time::written_ms(self.wal(&view), &view, first)?))
     }
 
     fn time_until_full(&self) -> Option<String> {

@@ -366,21 +366,27 @@ impl Cluster {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use kafka_protocol::messages::api_versions_response::ApiVersion;
     use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
     use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, BrokerId};
     use kafka_protocol::protocol::Encodable;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
-    /// Answers one client with this metadata.
-    async fn serve(listener: TcpListener, metadata: MetadataResponse) {
-        let (mut client, _) = listener.accept().await.unwrap();
-        let served = ApiVersion::default().with_api_key(ApiKey::Metadata as i16).with_max_version(4);
-        let versions = ApiVersionsResponse::default().with_api_keys(vec![served]);
+    /// Responds to one client after the other with this metadata.
+    pub(crate) async fn serve(listener: TcpListener, metadata: MetadataResponse) {
+        loop {
+            respond(listener.accept().await.unwrap().0, &metadata).await;
+        }
+    }
+
+    async fn respond(mut client: TcpStream, metadata: &MetadataResponse) {
+        let served = [(ApiKey::Metadata, 4), (ApiKey::ApiVersions, 3)]
+            .map(|(key, version)| ApiVersion::default().with_api_key(key as i16).with_max_version(version));
+        let versions = ApiVersionsResponse::default().with_api_keys(served.into());
         while let Ok(bytes) = client.read_u32().await {
             let mut request = vec![0; bytes as usize];
             client.read_exact(&mut request).await.unwrap();

@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use super::cluster::{Cluster, topic_name};
 use super::error::ClientError;
 use super::topics::TopicPartition;
-use crate::ops::losses::{Lost, RECOVERIES_TAG};
+use crate::ops::losses::{Lost, RECOVERIES_TAG, named_in};
 
 #[derive(Default)]
 pub(crate) struct Losses(BTreeMap<TopicPartition, Vec<Lost>>);
@@ -28,7 +28,7 @@ impl Cluster {
         let mut all = BTreeMap::new();
         for topic in self.any(&request(topics.collect()), 4..=9).await?.topics {
             all.extend(topic.partitions.iter().filter_map(|it| {
-                let losses = serde_json::from_slice(it.unknown_tagged_fields.get(&RECOVERIES_TAG)?).ok()?;
+                let losses = named_in(&it.unknown_tagged_fields)?;
                 Some(((topic.name.as_ref()?.to_string(), it.partition_index), losses))
             }));
         }

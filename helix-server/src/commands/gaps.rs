@@ -6,7 +6,6 @@ use std::ops::Range;
 use clap::Args;
 
 use super::output::warn;
-use crate::levels::{HELIX_VERSION, Level};
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{ByTime, Lookup, Reports};
 use crate::mirror::shared::now_ms;
@@ -44,8 +43,7 @@ impl GapArgs {
 
     /// `None` if the cluster can't leave gaps yet.
     pub(super) async fn possible(self, site: &mut Site) -> Result<Option<Gap>, String> {
-        let level = site.feature(HELIX_VERSION).await?.unwrap_or(0);
-        if i32::from(level) >= i32::from(Level::RECOVERIES.0) {
+        if site.has_gaps().await? {
             return Ok(Some(self.wanted()));
         }
         let reason = "a gap needs feature level 26: see `helix-server cluster raise-level`";

@@ -46,6 +46,10 @@ impl HostedPartitions {
         self.image.topic(id).map(|topic| (topic, number as i32, &topic.partitions[number as usize]))
     }
 
+    pub(crate) fn is_mirror(&self, group: GroupId) -> bool {
+        self.find(group).is_some_and(|(topic, ..)| topic.is_mirror())
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.places.len()
     }

@@ -17,7 +17,7 @@ use super::recoveries::PartitionId;
 use crate::config::agreement::{Declared, Inherited};
 use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
-use crate::ops::losses::Lost;
+use crate::ops::losses::{CopiedGaps, Lost};
 use crate::versioned::{self, VersionedError};
 
 /// Any command. A variant and its fields never change, and new ones are appended.
@@ -73,6 +73,8 @@ pub(crate) enum Command {
     GapBegan(PartitionId, Range<i64>),
     /// These partitions have reached these offsets.
     Reached(Vec<(PartitionId, i64)>),
+    /// This mirror has passed these gaps of its source.
+    CopyGaps(Uuid, CopiedGaps),
 }
 
 impl Command {
@@ -99,6 +101,7 @@ impl Command {
             | Self::Hold
             | Self::Reached(_)
             | Self::GapBegan(..)
+            | Self::CopyGaps(..)
             | Self::ReleaseHold => Level::RECOVERIES,
         }
     }
@@ -141,6 +144,7 @@ impl Command {
             Self::KeepFactors(factors) => image.keep_factors(&factors),
             Self::LimitFactors(factors) => image.limit_factors(&factors),
             Self::Reached(ends) => image.note_reached(&ends),
+            Self::CopyGaps(mirror, gaps) => image.copy_gaps(mirror, gaps),
             Self::Hold => image.hold_retention(),
             Self::GapBegan(partition, gap) => image.correct_gap(partition, &gap),
             Self::ReleaseHold => image.recoveries.release(),

@@ -11,7 +11,7 @@ use super::commands::{CommandResult, MetadataCommand, NewTopic};
 use super::image::{ClusterImage, TopicImage};
 use super::internal_topics::is_coordinated;
 use super::recoveries::{PartitionId, Recoveries};
-use crate::ops::losses::{Lost, with_loss};
+use crate::ops::losses::{CopiedGaps, Lost, with_loss};
 
 impl ClusterImage {
     pub(crate) const fn recoveries(&self) -> &Recoveries {
@@ -66,6 +66,20 @@ impl ClusterImage {
             self.add_losses(topic_id, losses);
         }
         Ok(outcome)
+    }
+
+    /// A mirror's own losses have no gaps, and stay. A promoted one must keep the gap of its promotion.
+    pub(super) fn copy_gaps(&mut self, topic_id: Uuid, copies: CopiedGaps) {
+        if !self.topic(topic_id).is_some_and(|it| it.is_mirror()) {
+            return;
+        }
+        let change = |(number, mut losses): (u32, Vec<Lost>)| {
+            let earlier = self.recoveries.losses_of(self.group_of((topic_id, number))?);
+            losses.extend(earlier.iter().filter(|it| it.gap.is_empty()).cloned());
+            losses.sort_by_key(|it| it.gap.start);
+            Some(((topic_id, number), losses))
+        };
+        self.set_losses(copies.into_iter().filter_map(change).collect());
     }
 
     /// Adds one loss to each partition of a topic.
@@ -127,7 +141,9 @@ mod tests {
     use helix_raft::TAKEOVER_TERMS;
 
     use super::*;
-    use crate::controller::commands::LevelChange;
+    use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE};
+    use crate::config::topic::MIRROR;
+    use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, LevelChange};
     use crate::controller::image::tests::topic;
     use crate::controller::moves::{Reason, Reassignment};
     use crate::controller::registration::tests::node;
@@ -171,6 +187,66 @@ mod tests {
             image.apply(MetadataCommand::DeleteTopic { topic_id }).unwrap();
         }
         assert!(!image.recoveries().has_factors());
+    }
+
+    fn configure(topic_id: Uuid, values: &[(&str, Option<&str>)]) -> MetadataCommand {
+        let operation = |value: Option<&str>| {
+            value.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()))
+        };
+        let values = values.iter().map(|(name, value)| ((*name).to_owned(), operation(*value))).collect();
+        MetadataCommand::AlterConfigs(ConfigChange {
+            subject: ConfigSubject::Topic(topic_id),
+            replace: false,
+            values,
+        })
+    }
+
+    /// The topic `a`, which has one partition.
+    fn with_a_topic() -> (ClusterImage, Uuid) {
+        let mut image = cluster(Level::RECOVERIES);
+        image.apply(topic("a", 1, 1)).unwrap();
+        let topic_id = image.topic_named("a").unwrap().topic_id;
+        (image, topic_id)
+    }
+
+    fn lost(gap: Range<i64>) -> Lost {
+        Lost { gap, at_ms: 0 }
+    }
+
+    fn losses(image: &ClusterImage) -> &[Lost] {
+        image.recoveries().losses_of(image.topic_named("a").unwrap().partitions[0].group)
+    }
+
+    #[test]
+    fn copied_gaps_replace_neither_the_losses_of_a_mirror_nor_the_gap_of_its_promotion() {
+        let (mut image, id) = with_a_topic();
+        image.apply(configure(id, &[(MIRROR, Some("cluster/topic"))])).unwrap();
+        image.set_losses(vec![((id, 0), vec![lost(5..5), lost(10..90)])]);
+        image.copy_gaps(id, vec![(0, vec![lost(20..90)]), (7, vec![lost(1..2)])]);
+        assert_eq!(losses(&image), [lost(5..5), lost(20..90)]);
+
+        image.promote_after_loss(id, configure(id, &[(MIRROR, None)]), &[lost(95..500)]).unwrap();
+        image.copy_gaps(id, vec![(0, vec![lost(20..90)])]);
+        assert_eq!(losses(&image), [lost(5..5), lost(20..90), lost(95..500)]);
+    }
+
+    #[test]
+    fn only_the_start_of_the_same_gap_is_corrected_and_only_upwards() {
+        let (mut image, id) = with_a_topic();
+        image.set_losses(vec![((id, 0), vec![lost(10..90)])]);
+        for (left, recorded) in [(30..80, 10..90), (30..90, 30..90), (20..90, 30..90)] {
+            image.correct_gap((id, 0), &left);
+            assert_eq!(losses(&image), [lost(recorded)]);
+        }
+    }
+
+    #[test]
+    fn a_hold_withdraws_the_order_to_delete_a_history() {
+        let (mut image, id) = with_a_topic();
+        image.apply(configure(id, &[(ENABLE, Some("false")), (DELETE_ON_DISABLE, Some("true"))])).unwrap();
+        assert!(image.history_deletions.contains(&id));
+        image.hold_retention();
+        assert!(image.history_deletions.is_empty());
     }
 
     #[test]

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::client::topics::TopicPartition;
 use crate::config::HostPort;
 use crate::ids::ClusterId;
+use crate::ops::losses::{Lost, named_in};
 use crate::ops::mirror_fields::{is_tagged, tag_value};
 use crate::ordered::CollectOrdered;
 
@@ -32,6 +33,8 @@ pub(crate) struct Listed {
     pub(crate) replication_factor: i16,
     /// The value of `helix.mirror`.
     pub(crate) source: Option<String>,
+    /// What recoveries have lost, by the numbers of the partitions.
+    pub(crate) losses: BTreeMap<i32, Vec<Lost>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +50,10 @@ impl Listed {
             let leader = Leader { node: partition.leader_id.0, epoch: partition.leader_epoch };
             *leaders.get_mut(partition.partition_index as usize)? = Some(leader);
         }
+        let losses = topic
+            .partitions
+            .iter()
+            .filter_map(|it| Some((it.partition_index, named_in(&it.unknown_tagged_fields)?)));
         let is_internal = topic.is_internal || name == TIERING_TOPIC;
         Some((
             name,
@@ -61,6 +68,7 @@ impl Listed {
                     .min()
                     .unwrap_or(-1),
                 source: tag_value(&topic.unknown_tagged_fields),
+                losses: losses.collect_map(),
             },
         ))
     }
@@ -70,6 +78,10 @@ impl Listed {
             .as_ref()
             .and_then(|pin| pin.rsplit_once('/'))
             .is_some_and(|(cluster, _)| cluster == cluster_id)
+    }
+
+    pub(crate) fn losses_of(&self, index: i32) -> &[Lost] {
+        self.losses.get(&index).map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn partitions(&self, name: &str) -> impl Iterator<Item = TopicPartition> {

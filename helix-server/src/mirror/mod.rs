@@ -16,6 +16,7 @@ mod evidence;
 pub(crate) mod expiry;
 pub(crate) mod facts;
 pub(crate) mod fuzzed;
+pub(crate) mod gaps;
 pub(crate) mod groups;
 pub(crate) mod guard;
 pub(crate) mod holdings;

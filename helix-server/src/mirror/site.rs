@@ -21,6 +21,8 @@ use crate::client::retry::Retry;
 use crate::client::settings::Settings;
 use crate::config::HostPort;
 use crate::controller::internal_topics::GROUPS_TOPIC;
+use crate::levels::{HELIX_VERSION, Level};
+use crate::ops::losses::RECOVERIES_TAG;
 use crate::ops::mirror_fields::tagged;
 use crate::ordered::CollectOrdered;
 use crate::security::acl::Operation;
@@ -130,6 +132,12 @@ impl Site {
             .map(|it| it.max_version_level))
     }
 
+    /// Whether the cluster's feature level keeps losses on record.
+    pub(crate) async fn has_gaps(&mut self) -> Result<bool, String> {
+        let level = self.feature(HELIX_VERSION).await?.unwrap_or(0);
+        Ok(i32::from(level) >= i32::from(Level::RECOVERIES.0))
+    }
+
     pub(crate) async fn listing(&mut self) -> Result<Listing, String> {
         self.listing_of(None).await
     }
@@ -139,7 +147,9 @@ impl Site {
         let topics =
             topic.map(|name| vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]);
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let request = request.with_unknown_tagged_fields(tagged(&()));
+        let request = request
+            .with_unknown_tagged_fields(tagged(&()))
+            .with_unknown_tagged_field(RECOVERIES_TAG, Default::default());
         // The first attempt gives up a silent connection. The second has the time to try every node.
         let response = match timeout(PATIENCE, self.any(&request, 12..=12)).await {
             Ok(response) => response,

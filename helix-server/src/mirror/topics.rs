@@ -337,13 +337,20 @@ pub(crate) async fn alter(
     if changes.is_empty() {
         return Ok(());
     }
-    let resource = alteration(name, mirror_id, changes);
+    send(helix, alteration(name, mirror_id, changes)).await
+}
+
+pub(super) async fn send(helix: &mut Site, resource: AlterConfigsResource) -> Result<(), String> {
     let response =
         helix.any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1..=1).await?;
     response.responses.iter().try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
 }
 
-fn alteration(name: &str, mirror_id: Uuid, changes: Vec<(&str, Option<&str>)>) -> AlterConfigsResource {
+pub(super) fn alteration(
+    name: &str,
+    mirror_id: Uuid,
+    changes: Vec<(&str, Option<&str>)>,
+) -> AlterConfigsResource {
     let configs = changes.into_iter().map(|(name, value)| {
         AlterableConfig::default()
             .with_name(text(name))

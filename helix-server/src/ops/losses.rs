@@ -4,16 +4,20 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::mirror_fields::Tags;
 use crate::ids::NodeId;
 
-/// The field of ListPartitionReassignments for a [`RecoveryReport`], and of Metadata for a partition's losses.
-/// The whole response to Metadata has it during a hold.
+/// The field of ListPartitionReassignments for a [`RecoveryReport`], of Metadata for a partition's losses, and
+/// of a mirror's alteration for [`CopiedGaps`]. The whole response to Metadata has it during a hold.
 pub(crate) const RECOVERIES_TAG: i32 = 0x4872;
 /// The field for the [`Gaps`] of a topic that is attached or promoted.
 pub(crate) const GAPS_TAG: i32 = 0x4873;
 
 /// The [`Lost::gap`] of each partition of a topic.
 pub(crate) type Gaps = Vec<Range<i64>>;
+
+/// The gaps that partitions of a mirror have copied from their source, by the partitions' numbers.
+pub(crate) type CopiedGaps = Vec<(u32, Vec<Lost>)>;
 
 /// A loss of records in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +36,16 @@ pub(crate) struct RecoveryReport {
     pub(crate) held: Option<Vec<String>>,
     /// The nodes that run with a disk which has not registered.
     pub(crate) with_new_disks: Vec<NodeId>,
+}
+
+/// The losses in the fields of a partition in a response to Metadata.
+pub(crate) fn named_in(fields: &Tags) -> Option<Vec<Lost>> {
+    serde_json::from_slice(fields.get(&RECOVERIES_TAG)?).ok()
+}
+
+/// The losses with a gap that a copy with this end has passed.
+pub(crate) fn gaps_before(losses: &[Lost], end: i64) -> Vec<Lost> {
+    losses.iter().filter(|it| !it.gap.is_empty() && it.gap.end <= end).cloned().collect()
 }
 
 /// How many of these offsets lie in gaps. The gaps of a partition are in order, and don't overlap.

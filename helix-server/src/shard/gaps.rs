@@ -28,6 +28,10 @@ impl Shard {
         if gap.is_empty() || awaits_history || self.raft.transferring_to(group).is_some() {
             return;
         }
+        // A mirror that has lost records copies them again, and then its source's gap.
+        if self.context.hosted.get().is_mirror(group) {
+            return;
+        }
         // The rest of a gap that an earlier leader has begun says nothing about its start.
         if gap.start - planned_start < i64::from(i32::MAX / 2) {
             partition.view().left_gap().clone_from(&gap);

@@ -38,7 +38,7 @@ impl Epilogue {
     pub(crate) async fn run(self, world: &mut World) -> Result<(), String> {
         let happen = async {
             match self {
-                Self::MistakenRecovery => mistaken_recovery(world).await,
+                Self::MistakenRecovery => mistaken_recovery(world).await.map(drop),
                 Self::OldSurvivor => old_survivor(world).await,
             }
         };
@@ -46,7 +46,8 @@ impl Epilogue {
     }
 }
 
-async fn mistaken_recovery(world: &mut World) -> Result<(), String> {
+/// Returns the place of the minority.
+pub(crate) async fn mistaken_recovery(world: &mut World) -> Result<Place, String> {
     let (partition, lone) = topic_with_a_record(world, "split", &[]).await;
     let others = Vec::from_iter(world.members().filter(|place| *place != lone));
     sleep(OUTAGE).await;
@@ -77,7 +78,7 @@ async fn mistaken_recovery(world: &mut World) -> Result<(), String> {
         return Err("the minority still takes records".to_owned());
     }
     world.witness.reach(Path::MajorityOutlasted);
-    Ok(())
+    Ok(lone)
 }
 
 async fn old_survivor(world: &mut World) -> Result<(), String> {

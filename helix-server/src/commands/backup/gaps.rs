@@ -49,7 +49,10 @@ impl GapPlan {
         {
             all.insert(name, self.gaps(choice, known?, wanted));
         }
-        if choice.topic.chain.is_held_up() && wanted == Gap::default() {
+        // The manifests of 0.4.0 don't tell how far such a topic had got.
+        let is_end_unknown =
+            choice.topic.chain.is_held_up() && !self.newest.extents.contains_key(&choice.topic.id);
+        if is_end_unknown && wanted == Gap::default() {
             warn(&format!(
                 "topic {} was saved only up to an open transaction. If readers had got beyond its gap, delete it, and \
                  restore it with --gap",
@@ -93,12 +96,20 @@ impl GapPlan {
     }
 
     fn gaps(&self, choice: &Choice, partitions: Vec<Known>, wanted: Gap) -> Gaps {
-        let newest = self.newest_of(choice);
+        let (newest, extents) = (self.newest_of(choice), self.newest.extents.get(&choice.topic.id));
         let gap = |(index, mut known): (i32, Known)| {
             for topic in newest.into_iter().chain([&choice.topic]) {
                 let chains = topic.successor.iter().chain([&topic.chain]);
                 known.offsets.extend(chains.filter_map(|it| Some(it.parts.get(index as usize)?.end)));
                 known.offsets.extend(topic.offsets.values().filter_map(|it| Some(it.get(&index)?.0)));
+            }
+            if let Some(extent) = extents.and_then(|it| it.get(index as usize)) {
+                known.offsets.push(extent.end);
+                // The saved records say nothing of the pace after them.
+                let unsaved = newest
+                    .and_then(|it| it.chain.parts.get(index as usize))
+                    .map_or(0, |it| extent.records_after(it.end));
+                known.expected = known.expected.map(|it| it.max(unsaved));
             }
             gaps::after(&known, wanted)
         };

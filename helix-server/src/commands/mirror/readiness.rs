@@ -20,7 +20,7 @@ use crate::mirror::shared::Shared;
 use crate::mirror::site::{Listings, Site, Sites};
 use crate::mirror::survey::{Line, State, Survey};
 use crate::mirror::topics::{self, Choices};
-use crate::mirror::{Side, report, standby};
+use crate::mirror::{Side, gaps, report, standby};
 
 /// What must stay unchanged for a while: the ends, and the offsets of each group.
 #[derive(PartialEq, Eq)]
@@ -103,6 +103,7 @@ pub(super) async fn check(
     check_first_offsets(&mut sites.source, [source, helix]).await?;
     let shared = Shared::default();
     topics::follow(sites, [source, helix], (&mut *guard, &survey), &Choices::default(), &shared).await?;
+    gaps::follow(&mut sites.helix, [source, helix], &survey).await?;
     let groups = Round { source, helix, survey: &survey, selects: &|_| true, purpose: Purpose::Promote }
         .run(sites, guard)
         .await;

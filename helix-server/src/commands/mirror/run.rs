@@ -33,7 +33,7 @@ use crate::mirror::shared::{Gate, Shared, now_ms};
 use crate::mirror::site::{Listings, Sites};
 use crate::mirror::survey::{State, Survey, survey};
 use crate::mirror::topics::{self, Choices};
-use crate::mirror::{acls, routes, standby};
+use crate::mirror::{acls, gaps, routes, standby};
 use crate::ordered::CollectOrdered;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -316,6 +316,8 @@ impl RunArgs {
         }
         let known = (&mut watch.guard, &*checked.survey.get_or_insert_default());
         topics::follow(sites, [listings.source()?, &listings.helix], known, &choices, shared).await?;
+        let surveyed = checked.survey.get_or_insert_default();
+        gaps::follow(&mut sites.helix, [listings.source()?, &listings.helix], surveyed).await?;
         Ok(self.standby && may_create)
     }
 

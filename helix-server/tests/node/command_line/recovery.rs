@@ -67,6 +67,16 @@ async fn one_command_recovers_a_cluster_after_a_confirmation() {
 }
 
 #[tokio::test]
+async fn health_names_the_erasures_that_a_hold_makes_overdue() {
+    let cluster = survivor().await;
+    on(&cluster.node, "cluster recover --lost 2,3 --execute --yes").ok();
+    cluster.run("configs set --topic orders cleanup.policy=compact max.compaction.lag.ms=1d --yes").ok();
+    assert_has(cluster.run("cluster health").out, "none is overdue yet");
+    cluster.run("configs set --topic orders max.compaction.lag.ms=1 --yes").ok();
+    assert_has(cluster.run("cluster health").out, "overdue in 1 topic(s) such as orders");
+}
+
+#[tokio::test]
 async fn retention_waits_for_a_release_but_a_deletion_of_records_does_not() {
     let cluster = survivor().await;
     assert_has(on(&cluster.node, "cluster recover --lost 2,3 --execute --yes").ok(), "cluster release");

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, TopicName};
 use super::*;
 use crate::program::store;
 use crate::support::node::call;
+use crate::support::writer::Writer;
 
 /// The offsets of the first batch that a fetch from the gap gets, which has room for only a few bytes.
 async fn first_batch(cluster: &Cluster, version: i16) -> Option<std::ops::Range<i64>> {
@@ -47,4 +48,53 @@ async fn no_reader_skips_a_record_after_a_restore_or_after_a_second_one() {
     helix.run("topics delete t").ok();
     helix.run(&restore).ok();
     assert!(continues_at(&helix) > first + 1);
+}
+
+fn lag(cluster: &Cluster) -> Value {
+    cluster.run("groups describe g --json").json()["offsets"][0]["lag"].take()
+}
+
+/// The topic `t` of the source has two records, a gap, and a third record. The group `g` has read one.
+async fn with_a_gap() -> Pair {
+    let (pair, (url, _folder)) = (Pair::start().await, store());
+    pair.write("t", "a b");
+    pair.source.run("groups reset-offsets g --topic t --to 1 --execute").ok();
+    pair.source.run(&format!("backup run {url} --once")).ok();
+    pair.source.run("topics delete t").ok();
+    pair.source.run(&format!("backup restore {url} --topic t")).ok();
+    pair.write("t", "c");
+    assert_eq!(lag(&pair.source), 2);
+    pair
+}
+
+#[tokio::test]
+async fn a_mirror_leaves_the_gap_of_its_source_out_of_its_lags() {
+    let pair = with_a_gap().await;
+    let _copier = pair.copier();
+    pair.until_copied("t", &records(&pair.source, "t")).await;
+    pair.mirror("promote t --yes").ok();
+    assert_eq!((lag(&pair.helix), continues_at(&pair.helix)), (2.into(), continues_at(&pair.source)));
+    assert_eq!(pair.helix.run("consume t --from -2").ok(), "b\nc\n");
+}
+
+#[tokio::test]
+async fn a_restored_topic_leaves_the_gaps_of_its_backup_out_of_its_lags() {
+    let (pair, (url, _folder)) = (with_a_gap().await, store());
+    pair.source.run(&format!("backup run {url} --once")).ok();
+    pair.helix.run(&format!("backup restore {url} --topic t")).ok();
+    pair.helix.run_with("produce t", "d").ok();
+    assert_eq!(lag(&pair.helix), 3);
+}
+
+#[tokio::test]
+async fn a_gap_exceeds_the_records_behind_an_open_transaction() {
+    let (pair, (url, _folder)) = (Pair::start().await, store());
+    pair.write("t", "a b");
+    let mut writer = Writer::new(&pair.source.node, "t", "shop", 600_000).await;
+    writer.write("open", 1).await.unwrap();
+    pair.source.run_with("produce t", &"x\n".repeat(10_000)).ok();
+    pair.source.run(&format!("backup run {url} --once")).ok();
+    let restored = pair.helix.run(&format!("backup restore {url} --topic t --gap 50000000"));
+    assert_has(restored.ok(), "after a gap from 2");
+    assert_eq!(continues_at(&pair.helix), 10_003 + 50_000_000);
 }

@@ -1,5 +1,8 @@
 //! A recovery finishes its own job. Sleeps pass in simulated time.
 
+use kafka_protocol::messages::{
+    ApiKey, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -7,12 +10,16 @@ use super::lost_nodes::{kill, plan, recover, round};
 use super::moves::{move_to, settle};
 use super::{SETTLED, block_on, calm_cluster, calm_plan, leader, partition, readable, start, write_values};
 use crate::clients::{keyed, producer, reader};
-use crate::epilogue::Epilogue;
+use crate::epilogue::{self, Epilogue};
+use crate::machine::Machine;
+use crate::network::Place;
 use crate::plan::{Plan, TOPIC};
 use crate::world::World;
 
 const VALUES: [&str; 3] = ["a kept value", "a lost value", "a new value"];
 const GAP: i64 = 1_000_000;
+/// The field in which `cluster health` asks for the conditions of the nodes.
+const CONDITIONS_TAG: i32 = 0x485C;
 
 /// Node 1 survives without the second value. Also returns the end that the others had.
 async fn with_a_loss() -> (World, i64) {
@@ -128,6 +135,53 @@ fn a_serving_majority_outlasts_a_mistaken_recovery() {
             Epilogue::MistakenRecovery.run(&mut start(calm_plan(nodes, 0)).await).await.unwrap();
         });
     }
+}
+
+/// Whether this node knows of the condition `split_cluster`.
+async fn has_alarm(world: &World, place: Place) -> bool {
+    let request = ListPartitionReassignmentsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(CONDITIONS_TAG, Default::default());
+    loop {
+        let node = world.nodes.connect(place).expect("it runs");
+        let response: Option<ListPartitionReassignmentsResponse> =
+            node.ask(ApiKey::ListPartitionReassignments, 0, &request).await;
+        if let Some(response) = response {
+            return String::from_utf8_lossy(&response.unknown_tagged_fields[&CONDITIONS_TAG])
+                .contains("split_cluster");
+        }
+    }
+}
+
+#[test]
+fn the_alarm_of_a_split_ends_once_the_minority_has_an_empty_directory() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let lone = epilogue::mistaken_recovery(&mut world).await.unwrap();
+        let other = (lone + 1) % 3;
+        assert!(has_alarm(&world, lone).await && has_alarm(&world, other).await);
+        world.machines[lone].kill_process();
+        world.lose_disk(lone, false);
+        world.machines[lone].start();
+        sleep(60 * SETTLED).await;
+        assert!(!has_alarm(&world, lone).await && !has_alarm(&world, other).await);
+    });
+}
+
+#[test]
+fn a_forced_election_of_the_metadata_holds_retention_too() {
+    block_on(async {
+        let mut world = start(Plan { synced: false, may_lose: true, ..calm_plan(3, 0) }).await;
+        write_values(&world, &VALUES[..1]).await;
+        for machine in &mut world.machines {
+            machine.lose_power();
+            machine.power_up();
+        }
+        world.machines[..2].iter_mut().for_each(Machine::start);
+        settle().await;
+        assert_eq!(recover(&world, &[3]).await["is_holding"], false);
+        assert_eq!(plan(&world, &[]).await["is_holding"], true);
+    });
 }
 
 #[test]

@@ -113,8 +113,10 @@ impl RecoverArgs {
 
 /// A firewall may cut the peer port alone.
 async fn serving_ports(plan: &Plan, settings: Option<&Settings>) -> Vec<Port> {
+    let cluster_id = plan.made_by.as_ref().map_or("unknown", |(_, id)| id);
     let ask = async |port: &Port| {
-        let is_served = timeout(PROBE_TIMEOUT, disk_probe::is_served(port, settings)).await == Ok(true);
+        let is_served =
+            timeout(PROBE_TIMEOUT, disk_probe::is_served(port, cluster_id, settings)).await == Ok(true);
         is_served.then(|| port.clone())
     };
     join_all(plan.ports.iter().map(ask)).await.into_iter().flatten().collect()
