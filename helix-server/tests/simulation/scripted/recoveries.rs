@@ -8,12 +8,16 @@ use tokio::time::sleep;
 
 use super::lost_nodes::{kill, plan, recover, round};
 use super::moves::{move_to, settle};
-use super::{SETTLED, block_on, calm_cluster, calm_plan, leader, partition, readable, start, write_values};
+use super::pairs::lose_newest_segments;
+use super::{
+    SETTLED, block_on, calm_cluster, calm_plan, leader, partition, readable, start, takes_records,
+    write_values,
+};
 use crate::clients::{keyed, producer, reader};
 use crate::epilogue::{self, Epilogue};
-use crate::machine::Machine;
 use crate::network::Place;
 use crate::plan::{Plan, TOPIC};
+use crate::witness::Path;
 use crate::world::World;
 
 const VALUES: [&str; 3] = ["a kept value", "a lost value", "a new value"];
@@ -169,19 +173,33 @@ fn the_alarm_of_a_split_ends_once_the_minority_has_an_empty_directory() {
 }
 
 #[test]
-fn a_forced_election_of_the_metadata_holds_retention_too() {
-    block_on(async {
-        let mut world = start(Plan { synced: false, may_lose: true, ..calm_plan(3, 0) }).await;
-        write_values(&world, &VALUES[..1]).await;
-        for machine in &mut world.machines {
-            machine.lose_power();
-            machine.power_up();
-        }
-        world.machines[..2].iter_mut().for_each(Machine::start);
-        settle().await;
-        assert_eq!(recover(&world, &[3]).await["is_holding"], false);
-        assert_eq!(plan(&world, &[]).await["is_holding"], true);
-    });
+fn only_a_forced_election_of_the_metadata_holds_retention() {
+    // The metadata is synced, so it elects a leader by itself after a power failure.
+    for is_held in [false, true] {
+        block_on(async {
+            let mut world = start(Plan { synced: false, may_lose: true, ..calm_plan(3, 0) }).await;
+            let (_, node) = leader(&world).await;
+            for _ in 0..80 {
+                assert!(takes_records(&node).await);
+            }
+            settle().await;
+            kill(&mut world, &[3]);
+            for place in 0..2 {
+                if is_held {
+                    world.machines[place].kill_process();
+                    lose_newest_segments(&world, place, 1);
+                } else {
+                    world.machines[place].lose_power();
+                    world.machines[place].power_up();
+                }
+                world.machines[place].start();
+            }
+            settle().await;
+            recover(&world, &[3]).await;
+            assert_eq!(plan(&world, &[]).await["is_holding"], is_held);
+            assert_eq!(world.witness.seen().count(Path::Takeover), 0, "a takeover begins the hold by itself");
+        });
+    }
 }
 
 #[test]
