@@ -11,7 +11,7 @@ use super::request::{Outcome, Reply};
 use super::table::{SERVED, ServedApi};
 use crate::broker::Broker;
 use crate::levels::{HELIX_VERSION, Level, Levels};
-use crate::ops::recovery_plan::{DISK_TAG, disk_digest};
+use crate::ops::recovery_plan::DISK_TAG;
 use crate::wire::newest::Greeting;
 
 /// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
@@ -33,8 +33,7 @@ pub(super) async fn handle(context: &mut Context, greeting: Greeting) -> ApiVers
     if response.error_code == errors::NONE && context.version >= 3 {
         let mut response = with_kafka_features(with_features(response, broker), broker);
         if greeting.request.unknown_tagged_fields.contains_key(&DISK_TAG) {
-            let digest = disk_digest(broker.cluster_id(), broker.parts.cluster.own_disk());
-            response.unknown_tagged_fields.insert(DISK_TAG, digest.into());
+            response.unknown_tagged_fields.insert(DISK_TAG, broker.disk_digest().into());
         }
         response
     } else {

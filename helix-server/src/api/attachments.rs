@@ -58,7 +58,8 @@ pub(super) fn of(
     }
     // A mirror gets its gaps with its promotion.
     let losses = gaps::losses(broker, &topic.unknown_tagged_fields, history.len())?.filter(|_| !is_mirror);
-    is_valid.then_some(Some(Attached { history, losses })).ok_or_else(malformed)
+    let earlier = gaps::extents(broker, &topic.unknown_tagged_fields, history.len())?.unwrap_or_default();
+    is_valid.then_some(Some(Attached { history, losses, earlier })).ok_or_else(malformed)
 }
 
 /// Where the history of each partition lies in the store, for the audit log. `None` if there is none.

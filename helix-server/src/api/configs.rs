@@ -214,9 +214,9 @@ async fn check(
         check_mirror(context, topic, resource.tags(), &requested, replace)?;
         if is_tagged(resource.tags())
             && requested.is_empty()
-            && let Some(copied) = gaps::copied(broker, resource.tags(), topic.partitions.len())?
+            && let Some(extents) = gaps::extents(broker, resource.tags(), topic.partitions.len())?
         {
-            return Ok(Command::CopyGaps(topic.topic_id, copied));
+            return Ok(Command::CopyExtents(topic.topic_id, extents));
         }
     }
     let change = resolve(context, &image, &subject, &requested, replace)?;

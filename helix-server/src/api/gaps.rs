@@ -8,7 +8,7 @@ use super::configs::invalid_request;
 use super::errors::ApiError;
 use crate::broker::Broker;
 use crate::levels::Level;
-use crate::ops::losses::{CopiedGaps, GAPS_TAG, Gaps, Lost, RECOVERIES_TAG};
+use crate::ops::losses::{Extent, Extents, GAPS_TAG, Gaps, Lost, RECOVERIES_TAG};
 use crate::ops::mirror_fields::{MAX_OFFSET, Tags};
 use crate::versioned;
 
@@ -26,20 +26,17 @@ pub(super) fn losses(broker: &Broker, tags: &Tags, partitions: usize) -> Result<
     Ok(Some(gaps.into_iter().map(|gap| Lost { gap, at_ms }).collect()))
 }
 
-/// The same for the gaps that a mirror has copied from its source.
-pub(super) fn copied(
-    broker: &Broker,
-    tags: &Tags,
-    partitions: usize,
-) -> Result<Option<CopiedGaps>, ApiError> {
+/// The same for what the source of a mirror or of an attached history had.
+pub(super) fn extents(broker: &Broker, tags: &Tags, partitions: usize) -> Result<Option<Extents>, ApiError> {
     let Some(bytes) = field(broker, tags, RECOVERIES_TAG)? else { return Ok(None) };
-    let fits = |(number, losses): &(u32, Vec<Lost>)| {
+    let fits = |(number, Extent { end, losses }): &(u32, Extent)| {
         (*number as usize) < partitions
+            && is_valid(&(0..*end))
             && losses.len() <= MAX_COPIED_GAPS
             && losses.iter().all(|it| is_valid(&it.gap) && !it.gap.is_empty())
             && losses.is_sorted_by(|one, next| one.gap.end <= next.gap.start)
     };
-    let all_fit = |all: &CopiedGaps| all.len() <= partitions && all.iter().all(fits);
+    let all_fit = |all: &Extents| all.len() <= partitions && all.iter().all(fits);
     versioned::decode(bytes).ok().filter(all_fit).map(Some).ok_or_else(|| invalid_request(UNFIT))
 }
 

@@ -27,7 +27,7 @@ use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ops::conditions::STUCK_TAG;
-use crate::ops::losses::RECOVERIES_TAG;
+use crate::ops::losses::{Extent, RECOVERIES_TAG};
 use crate::ops::mirror_fields::{is_tagged, tagged};
 
 /// First version with topic ids in the request (KIP-516).
@@ -118,13 +118,14 @@ fn name_mirrors(image: &ClusterImage, topics: &mut [MetadataResponseTopic]) {
     }
 }
 
-/// Tells a command which offsets recoveries have lost.
+/// Tells a command which offsets recoveries have lost, and how far partitions have got.
 fn name_losses(image: &ClusterImage, topics: &mut [MetadataResponseTopic]) {
     for topic in topics {
         let Some(found) = topic.name.as_ref().and_then(|name| image.topic_named(name)) else { continue };
         for (out, partition) in topic.partitions.iter_mut().zip(&found.partitions) {
-            let losses = Some(image.recoveries().losses_of(partition.group)).filter(|it| !it.is_empty());
-            let json = losses.and_then(|it| serde_json::to_vec(it).ok());
+            let extent =
+                Some(image.recoveries().extent_of(partition.group)).filter(|it| *it != Extent::default());
+            let json = extent.and_then(|it| serde_json::to_vec(&it).ok());
             out.unknown_tagged_fields.extend(json.map(|json| (RECOVERIES_TAG, json.into())));
         }
     }

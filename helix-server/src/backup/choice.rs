@@ -2,10 +2,11 @@
 
 use uuid::Uuid;
 
+use super::chain::Part;
 use super::manifest::{Manifest, Topic};
 use crate::config::topic::REGISTRY;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
-use crate::ops::losses::{CopiedGaps, gaps_before};
+use crate::ops::losses::{Extent, Extents};
 
 pub(crate) struct Choice {
     /// In the destination.
@@ -15,14 +16,23 @@ pub(crate) struct Choice {
     pub(crate) pin: String,
     /// The same for the notes of the mirror, which stay after its promotion.
     pub(super) source_id: Uuid,
-    /// The gaps of earlier losses among its records.
-    pub(crate) gaps: CopiedGaps,
+    /// In the backup.
+    pub(crate) saved_name: String,
+    /// For each partition, the highest offset that the backup knows of, and the gaps among its records.
+    pub(crate) extents: Vec<Extent>,
 }
 
 impl Choice {
     /// Whether Helix's registry has owned it, and will again.
     pub(crate) fn is_registry(&self) -> bool {
         self.name == SCHEMAS_TOPIC && self.topic.configs.contains_key(REGISTRY)
+    }
+
+    /// Those that tell more than the records do.
+    pub(super) fn telling_extents(&self) -> Extents {
+        let all = (0..).zip(&self.extents).zip(&self.topic.chain.parts);
+        let telling = all.filter(|((_, it), part)| it.end > part.end || !it.losses.is_empty());
+        telling.map(|((number, it), _)| (number, it.clone())).collect()
     }
 }
 
@@ -33,15 +43,20 @@ impl Manifest {
             name: name.to_owned(),
             pin: format!("backup/{}/{}/{}", self.cluster_id, self.time_ms, topic.id),
             source_id: Uuid::from_u128(topic.id.as_u128() ^ self.time_ms as u128),
-            gaps: self.saved_gaps(&topic),
+            saved_name: name.to_owned(),
+            extents: self.saved_extents(&topic),
             topic,
         })
     }
 
-    fn saved_gaps(&self, topic: &Topic) -> CopiedGaps {
-        let partitions = self.extents.get(&topic.id).into_iter().flatten().zip(&topic.chain.parts);
-        let gaps = partitions.map(|(extent, part)| gaps_before(&extent.losses, part.end));
-        (0..).zip(gaps).filter(|(_, gaps)| !gaps.is_empty()).collect()
+    /// A chain that a loss has cut off has records where the cluster has a gap.
+    fn saved_extents(&self, topic: &Topic) -> Vec<Extent> {
+        let extent = |(index, part): (usize, &Part)| {
+            let known = self.extents.get(&topic.id).and_then(|all| all.get(index));
+            let passed = known.into_iter().flat_map(|it| &it.losses).filter(|it| it.gap.end <= part.end);
+            Extent { end: part.end, losses: passed.cloned().collect() }
+        };
+        topic.chain.parts.iter().enumerate().map(extent).collect()
     }
 
     /// The time of the round that a mirror is restored from, if that is of the same cluster.

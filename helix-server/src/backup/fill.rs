@@ -17,6 +17,7 @@ use super::replay::{Pages, replay};
 use crate::client::retry::Retry;
 use crate::config::tiering::ENABLE;
 use crate::mirror::facts::Stored;
+use crate::mirror::gaps;
 use crate::mirror::lane::{self, MAX_REQUEST_BYTES, PARTITION_BYTES};
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Lookup, Reports};
@@ -136,6 +137,9 @@ impl<'a> Fill<'a> {
         let chain = &self.choice.topic.chain;
         // Empty partitions have no pages, and an interrupted copy may lack its log start.
         self.write((0..chain.parts.len()).map(|index| (index, Bytes::new())).collect()).await?;
+        // The operator may promote an unfinished mirror by force.
+        let (name, id, extents) = (&self.choice.name, self.mirror_id, self.choice.telling_extents());
+        self.site.insist(async |site| gaps::copy(site, name, id, &extents).await).await?;
         replay(store, chain, &self.ends(), async |pages| self.write(joined(pages)).await)
             .await
             .map_err(|it| it.to_string())

@@ -2,13 +2,13 @@
 
 use super::chain::{Chain, Part};
 use super::extend::{CUT_OFF, Goal};
-use super::manifest::Extent;
 use crate::client::topics::TopicPartition;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Bound, EpochEnds, Found, Lookup};
 use crate::mirror::settings::is_purged;
 use crate::mirror::shared::{Shared, now_ms};
 use crate::mirror::site::Site;
+use crate::ops::losses::{Extent, with_gaps};
 use crate::ordered::{CollectOrdered, OrderBy};
 
 pub(super) struct Bounds<'a> {
@@ -54,8 +54,9 @@ impl<'a> Bounds<'a> {
         let listed = &self.listing.topics[name];
         known.resize_with(listed.leaders.len().max(known.len()), Extent::default);
         for (partition, extent) in listed.partitions(name).zip(&mut known) {
-            extent.end = self.ends.of(&partition).map_or(extent.end, |end| extent.end.max(*end));
-            extent.losses = listed.losses_of(partition.1).to_vec();
+            let on_record = listed.extent(partition.1);
+            extent.end = self.ends.of(&partition).map_or(0, |end| *end).max(on_record.end).max(extent.end);
+            extent.losses = with_gaps(&on_record.losses);
         }
         known
     }

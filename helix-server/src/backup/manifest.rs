@@ -12,7 +12,7 @@ use super::chain::Chain;
 use crate::mirror::access::Access;
 use crate::mirror::cluster_settings::Settings;
 use crate::mirror::settings::Values;
-use crate::ops::losses::{Lost, in_gaps};
+use crate::ops::losses::Extent;
 use crate::store::{StoreError, object};
 use crate::versioned;
 
@@ -41,23 +41,10 @@ pub(crate) struct Manifest {
     /// They follow in a frame of their own, which earlier releases neither write nor read.
     #[serde(skip)]
     pub(crate) settings: Option<Settings>,
-    /// By topic id and partition. They follow the settings, in a third frame.
+    /// By topic id and partition. Readers get to their ends even if an open transaction holds up the backup.
+    /// They follow the settings, in a third frame.
     #[serde(skip)]
     pub(crate) extents: BTreeMap<Uuid, Vec<Extent>>,
-}
-
-/// The offsets of a partition in the cluster, whatever its chain has.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Extent {
-    /// Its highest end. Readers get there even if an open transaction holds up the backup.
-    pub(crate) end: i64,
-    pub(crate) losses: Vec<Lost>,
-}
-
-impl Extent {
-    pub(crate) fn records_after(&self, offset: i64) -> i64 {
-        self.end.saturating_sub(offset).saturating_sub(in_gaps(&self.losses, &(offset..self.end)))
-    }
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

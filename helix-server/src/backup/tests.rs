@@ -5,8 +5,9 @@ use object_store::PutMode;
 
 use super::catalog::{self, Catalog, RoundError};
 use super::chain::{Chain, Part};
-use super::manifest::{self, Extent, Manifest, Topic};
+use super::manifest::{self, Manifest, Topic};
 use super::replay::replay;
+use crate::ops::losses::Extent;
 use crate::store::Store;
 use crate::store::object::Builder;
 

@@ -17,6 +17,7 @@ use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
 use crate::ops::losses::{Lost, RecoveryReport};
 use crate::ops::move_report::Warning;
+use crate::ops::recovery_plan::disk_digest;
 use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 
@@ -28,6 +29,11 @@ impl Broker {
     pub(super) fn awaits_gap(&self, view: &PartitionView) -> bool {
         view.high_watermark() < self.parts.image.load().recoveries().continues_at(view.group)
             && !self.hosted().is_mirror(view.group)
+    }
+
+    /// Names this node's disk to a command that is about to give the node up.
+    pub(crate) fn disk_digest(&self) -> String {
+        disk_digest(self.cluster_id(), self.parts.cluster.own_disk())
     }
 
     pub(crate) fn recovery_report(&self) -> RecoveryReport {
@@ -185,6 +191,7 @@ impl Broker {
             (written_bytes > 0).then(|| free_bytes as f64 / written_bytes as f64 * running_s / 3600.0)
         });
         let time = match hours.reduce(f64::min)? {
+            ..0.03 => "less than 2 minutes".to_owned(),
             hours @ ..2.0 => format!("{:.0} minutes", hours * 60.0),
             hours @ ..48.0 => format!("{hours:.0} hours"),
             hours @ ..8760.0 => format!("{:.0} days", hours / 24.0),

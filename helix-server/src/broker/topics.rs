@@ -21,7 +21,7 @@ use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIO
 use crate::controller::later_commands::Command;
 use crate::ids::NodeId;
 use crate::levels::Level;
-use crate::ops::losses::Lost;
+use crate::ops::losses::{Extents, Lost, up_to, with_loss};
 
 /// How long an automatic creation may take before the client has to retry.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,6 +74,8 @@ fn is_too_late(outcomes: &[Result<CommandOutcome, SubmitError>], deadline: Insta
 pub(crate) struct Attached {
     pub(crate) history: Vec<Attachment>,
     pub(crate) losses: Option<Vec<Lost>>,
+    /// The gaps within the history.
+    pub(crate) earlier: Extents,
 }
 
 impl Broker {
@@ -166,18 +168,23 @@ impl Broker {
     pub(crate) async fn create_attached(
         &self,
         mut topic: NewTopic,
-        Attached { history, losses }: Attached,
+        Attached { history, losses, earlier }: Attached,
         timeout: Duration,
     ) -> Result<CommandOutcome, SubmitError> {
         let deadline = Instant::now() + timeout;
         let racks = LeaderRacks::of(&topic.configs);
         topic.assignments =
             self.placer().await.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
+        let all_losses = Vec::from_iter(earlier.iter().filter_map(|(number, extent)| {
+            let new = losses.as_ref()?.get(*number as usize)?;
+            Some(((topic.topic_id, *number), with_loss(&up_to(&extent.losses, new.gap.start), new)))
+        }));
         let command = match losses {
             Some(losses) => Command::CreateAfterLoss(topic, history, losses),
             None => Command::CreateAttached(topic, history),
         };
-        self.controller().submit_any(command, deadline).await
+        let outcome = self.controller().submit_any(command, deadline).await?;
+        self.submit_in_parts(&all_losses, Command::SetLosses).await.map(|()| outcome)
     }
 
     /// The first node of a new cluster may serve clients a moment before the others have registered. Waits for

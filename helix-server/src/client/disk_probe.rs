@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{ApiVersionsResponse, MetadataRequest};
 use rustls::ClientConfig;
 
 use super::connection::Connection;
@@ -33,22 +32,16 @@ pub(crate) async fn is_served(port: &Port, cluster_id: &str, given: Option<&Sett
     false
 }
 
-async fn open(port: &Port, settings: &Settings) -> Option<Connection> {
-    Connection::open(&HostPort::new(&port.host, port.port), settings).await.ok()
-}
-
 async fn greet(port: &Port, settings: &Settings) -> Option<ApiVersionsResponse> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str("helix-server"))
-        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
-        .with_unknown_tagged_field(DISK_TAG, bytes::Bytes::new());
-    open(port, settings).await?.call(&request, 3..=3).await.ok()
+    let question = [(DISK_TAG, bytes::Bytes::new())].into();
+    Connection::greet(&HostPort::new(&port.host, port.port), settings, question).await.ok()
 }
 
 async fn cluster_at(port: &Port, settings: &Settings) -> Option<String> {
     let request =
         MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false);
-    Some(open(port, settings).await?.call(&request, 4..=9).await.ok()?.cluster_id?.to_string())
+    let mut connection = Connection::open(&HostPort::new(&port.host, port.port), settings).await.ok()?;
+    Some(connection.call(&request, 4..=9).await.ok()?.cluster_id?.to_string())
 }
 
 /// The probe sends no secret, and a forged response can only stop a recovery.
@@ -62,6 +55,7 @@ fn trusting_all() -> Option<Arc<ClientConfig>> {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::MetadataResponse;
+    use kafka_protocol::protocol::StrBytes;
     use tokio::net::TcpListener;
 
     use super::*;

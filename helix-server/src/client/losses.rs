@@ -8,7 +8,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use super::cluster::{Cluster, topic_name};
 use super::error::ClientError;
 use super::topics::TopicPartition;
-use crate::ops::losses::{Lost, RECOVERIES_TAG, named_in};
+use crate::ops::losses::{Extent, Lost, RECOVERIES_TAG};
 
 #[derive(Default)]
 pub(crate) struct Losses(BTreeMap<TopicPartition, Vec<Lost>>);
@@ -28,7 +28,7 @@ impl Cluster {
         let mut all = BTreeMap::new();
         for topic in self.any(&request(topics.collect()), 4..=9).await?.topics {
             all.extend(topic.partitions.iter().filter_map(|it| {
-                let losses = named_in(&it.unknown_tagged_fields)?;
+                let losses = Extent::named_in(&it.unknown_tagged_fields)?.losses;
                 Some(((topic.name.as_ref()?.to_string(), it.partition_index), losses))
             }));
         }

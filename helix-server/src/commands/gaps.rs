@@ -11,7 +11,7 @@ use crate::mirror::lookups::{ByTime, Lookup, Reports};
 use crate::mirror::shared::now_ms;
 use crate::mirror::site::Site;
 use crate::mirror::sizes::Sizes;
-use crate::ops::losses::Gaps;
+use crate::ops::losses::{Gaps, outside_gaps};
 use crate::ops::mirror_fields::MAX_OFFSET;
 use crate::ops::recovery_plan::Gap;
 use crate::recovery::gap_rules::{Known, MAX_GAP, PERIODS_MS, Pace};
@@ -83,15 +83,20 @@ pub(super) async fn of_mirrors(
     }
     let known = |partition: &(String, i32)| {
         let end = reports.of(partition).map_err(|error| format!("partition {}: {error}", partition.1))?.end;
-        // The offsets of an earlier gap have no bytes.
+        let extent = listing.topics[&partition.0].extent(partition.1);
+        // A mirror of a compacted topic has offsets without bytes.
         let most = sizes.of(partition).map_or(i64::MAX, |bytes| bytes.cast_signed());
-        let count = |first: &i64| if *first < 0 { 0 } else { (end - first).min(most) };
+        let count =
+            |first: &i64| if *first < 0 { 0 } else { outside_gaps(&extent.losses, *first..end).min(most) };
         let counts = Option::<Vec<i64>>::from_iter(firsts.iter().map(|it| it.of(partition).ok().map(count)));
         let pace = counts.and_then(|it| it.try_into().ok()).zip(complete_ms);
         let expected = pace.map(|(counts, ms)| {
             Pace { counts, idle_ms: 0, age_ms: now_ms() - heard_ms.unwrap_or(ms) }.expected()
         });
-        Ok(Known { from: end, expected, ..Known::default() })
+        let offsets = extent.losses.iter().map(|it| it.gap.end).chain([extent.end]).collect();
+        // Only a mirror that has lost records itself may have been further than anybody has told it.
+        let noted_end = if extent.losses.iter().any(|it| it.gap.is_empty()) { extent.end } else { 0 };
+        Ok(Known { from: end, offsets, noted_end, expected, ..Known::default() })
     };
     let all = names.iter().filter_map(|name| Some(((*name).clone(), of_topic(name)?)));
     all.map(|(name, partitions)| (name, partitions.iter().map(known).collect())).collect()

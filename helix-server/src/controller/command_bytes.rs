@@ -221,7 +221,8 @@ fn commands_of_level_26_keep_their_bytes() {
     pin(&Command::KeepFactors(vec![(partition, 5)]), &[&[2, 26, 0, 16, 1], &id, &[5]]);
     pin(&Command::LimitFactors(vec![(partition, 5)]), &[&[2, 26, 0, 17, 1], &id, &[5]]);
     pin(&Command::Reached(vec![(partition, 5)]), &[&[2, 26, 0, 24, 1], &id, &[10]]);
-    pin(&Command::CopyGaps(Uuid::nil(), vec![(3, Vec::new())]), &[&[2, 26, 0, 25], &id[..17], &[1, 3, 0]]);
+    let extent = crate::ops::losses::Extent { end: 5, losses: Vec::new() };
+    pin(&Command::CopyExtents(Uuid::nil(), vec![(3, extent)]), &[&[2, 26, 0, 25], &id[..17], &[1, 3, 10, 0]]);
     pin(&Command::Hold, &[&[2, 26, 0, 22]]);
     pin(&Command::GapBegan(partition, 1..2), &[&[2, 26, 0, 23], &id, &[2, 4]]);
     pin(&Command::WithDefaultFactor(MetadataCommand::SetVoters(Vec::new())), &[&[2, 26, 0, 18, 16, 0]]);

@@ -17,7 +17,7 @@ use super::recoveries::PartitionId;
 use crate::config::agreement::{Declared, Inherited};
 use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
-use crate::ops::losses::{CopiedGaps, Lost};
+use crate::ops::losses::{Extents, Lost};
 use crate::versioned::{self, VersionedError};
 
 /// Any command. A variant and its fields never change, and new ones are appended.
@@ -73,8 +73,8 @@ pub(crate) enum Command {
     GapBegan(PartitionId, Range<i64>),
     /// These partitions have reached these offsets.
     Reached(Vec<(PartitionId, i64)>),
-    /// This mirror has passed these gaps of its source.
-    CopyGaps(Uuid, CopiedGaps),
+    /// The source of this mirror has these ends and gaps.
+    CopyExtents(Uuid, Extents),
 }
 
 impl Command {
@@ -101,7 +101,7 @@ impl Command {
             | Self::Hold
             | Self::Reached(_)
             | Self::GapBegan(..)
-            | Self::CopyGaps(..)
+            | Self::CopyExtents(..)
             | Self::ReleaseHold => Level::RECOVERIES,
         }
     }
@@ -144,7 +144,7 @@ impl Command {
             Self::KeepFactors(factors) => image.keep_factors(&factors),
             Self::LimitFactors(factors) => image.limit_factors(&factors),
             Self::Reached(ends) => image.note_reached(&ends),
-            Self::CopyGaps(mirror, gaps) => image.copy_gaps(mirror, gaps),
+            Self::CopyExtents(mirror, extents) => image.copy_extents(mirror, extents),
             Self::Hold => image.hold_retention(),
             Self::GapBegan(partition, gap) => image.correct_gap(partition, &gap),
             Self::ReleaseHold => image.recoveries.release(),

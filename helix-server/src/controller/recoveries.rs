@@ -9,7 +9,7 @@ use helix_raft::{GroupId, planted};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::ops::losses::Lost;
+use crate::ops::losses::{Extent, Lost};
 
 /// A topic's id, and the number of one of its partitions.
 pub(crate) type PartitionId = (Uuid, u32);
@@ -21,7 +21,8 @@ const USUAL_FACTOR: usize = 3;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Recoveries {
     pub(super) losses: Arc<BTreeMap<GroupId, Vec<Lost>>>,
-    /// An offset that each large partition has reached. It tells of a partition that loses all its replicas.
+    /// An offset that each large partition has reached, or the source of a mirror that is far behind. It tells
+    /// of a partition that loses all its replicas, or its source.
     pub(super) reached: Arc<BTreeMap<GroupId, i64>>,
     /// The replication factors of partitions that a recovery has left with fewer replicas.
     pub(super) factors: Arc<BTreeMap<GroupId, u16>>,
@@ -43,6 +44,10 @@ impl Recoveries {
 
     pub(crate) fn reached(&self, group: GroupId) -> i64 {
         self.reached.get(&group).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn extent_of(&self, group: GroupId) -> Extent {
+        Extent { end: self.reached(group), losses: self.losses_of(group).to_vec() }
     }
 
     /// The offset below which a partition takes no more records.

@@ -11,7 +11,7 @@ use super::commands::{CommandResult, MetadataCommand, NewTopic};
 use super::image::{ClusterImage, TopicImage};
 use super::internal_topics::is_coordinated;
 use super::recoveries::{PartitionId, Recoveries};
-use crate::ops::losses::{CopiedGaps, Lost, with_loss};
+use crate::ops::losses::{Extent, Extents, Lost, up_to, with_loss};
 
 impl ClusterImage {
     pub(crate) const fn recoveries(&self) -> &Recoveries {
@@ -69,24 +69,24 @@ impl ClusterImage {
     }
 
     /// A mirror's own losses have no gaps, and stay. A promoted one must keep the gap of its promotion.
-    pub(super) fn copy_gaps(&mut self, topic_id: Uuid, copies: CopiedGaps) {
+    pub(super) fn copy_extents(&mut self, topic_id: Uuid, extents: Extents) {
         if !self.topic(topic_id).is_some_and(|it| it.is_mirror()) {
             return;
         }
-        let change = |(number, mut losses): (u32, Vec<Lost>)| {
-            let earlier = self.recoveries.losses_of(self.group_of((topic_id, number))?);
-            losses.extend(earlier.iter().filter(|it| it.gap.is_empty()).cloned());
+        for (number, Extent { end, mut losses }) in extents {
+            let Some(group) = self.group_of((topic_id, number)) else { continue };
+            losses.extend(self.recoveries.losses_of(group).iter().filter(|it| it.gap.is_empty()).cloned());
             losses.sort_by_key(|it| it.gap.start);
-            Some(((topic_id, number), losses))
-        };
-        self.set_losses(copies.into_iter().filter_map(change).collect());
+            self.set_losses(vec![((topic_id, number), losses)]);
+            self.note_reached(&[((topic_id, number), end)]);
+        }
     }
 
-    /// Adds one loss to each partition of a topic.
+    /// Adds one loss to each partition of a topic. A mirror may know gaps that it has never reached.
     fn add_losses(&mut self, topic_id: Uuid, losses: &[Lost]) {
         let change = |(number, loss): (u32, &Lost)| {
             let earlier = self.recoveries.losses_of(self.group_of((topic_id, number))?);
-            Some(((topic_id, number), with_loss(earlier, loss)))
+            Some(((topic_id, number), with_loss(&up_to(earlier, loss.gap.start), loss)))
         };
         self.set_losses((0..).zip(losses).filter_map(change).collect());
     }
@@ -222,11 +222,12 @@ mod tests {
         let (mut image, id) = with_a_topic();
         image.apply(configure(id, &[(MIRROR, Some("cluster/topic"))])).unwrap();
         image.set_losses(vec![((id, 0), vec![lost(5..5), lost(10..90)])]);
-        image.copy_gaps(id, vec![(0, vec![lost(20..90)]), (7, vec![lost(1..2)])]);
-        assert_eq!(losses(&image), [lost(5..5), lost(20..90)]);
+        let source = Extent { end: 999, losses: vec![lost(20..90), lost(600..900)] };
+        image.copy_extents(id, vec![(0, source.clone()), (7, source.clone())]);
+        assert_eq!(losses(&image), [lost(5..5), lost(20..90), lost(600..900)]);
 
         image.promote_after_loss(id, configure(id, &[(MIRROR, None)]), &[lost(95..500)]).unwrap();
-        image.copy_gaps(id, vec![(0, vec![lost(20..90)])]);
+        image.copy_extents(id, vec![(0, source)]);
         assert_eq!(losses(&image), [lost(5..5), lost(20..90), lost(95..500)]);
     }
 

@@ -1,35 +1,41 @@
-//! Tells mirrors which of their offsets lie in gaps of their sources, so that lags and counts leave them out.
+//! Tells mirrors the gaps of their sources, which lags and counts leave out, and the ends that a forced
+//! promotion must exceed.
 
 use uuid::Uuid;
 
-use super::listing::{Listed, Listing};
+use super::listing::Listing;
 use super::site::Site;
-use super::survey::Survey;
+use super::survey::{Line, Survey};
 use super::topics;
-use crate::ops::losses::{CopiedGaps, RECOVERIES_TAG, gaps_before};
+use crate::ops::losses::{Extent, Extents, RECOVERIES_TAG, with_gaps};
+use crate::ops::mirror_fields::MAX_OFFSET;
 use crate::versioned;
 
-/// Copies the gaps that mirrors have passed, and don't know yet.
+/// A quarter of the least margin of a gap.
+const UNNOTED_OFFSETS: i64 = 250_000;
+
+/// Tells each mirror what it doesn't know yet.
 pub(crate) async fn follow(
     helix: &mut Site,
     [source, mirrors]: [&Listing; 2],
     survey: &Survey,
 ) -> Result<(), String> {
     for (name, original, mirror) in source.pairs(mirrors) {
-        copy(helix, name, mirror.id, &missing(name, original, mirror, survey)).await?;
+        let news = mirror.partitions(name).filter_map(|partition| {
+            let (index, line) = (partition.1, survey.get(&partition)?);
+            Some((index.cast_unsigned(), news(line, original.extent(index), mirror.extent(index))?))
+        });
+        copy(helix, name, mirror.id, &news.collect()).await?;
     }
     Ok(())
 }
 
-/// A mirror with another history may have records where its source has a gap.
-fn missing(name: &str, original: &Listed, mirror: &Listed, survey: &Survey) -> CopiedGaps {
-    let of_partition = |index: &i32| {
-        let end = survey.get(&(name.to_owned(), *index)).filter(|it| it.has_same_history)?.end?;
-        let gaps = gaps_before(original.losses_of(*index), end);
-        let is_new = !gaps.is_empty() && gaps != gaps_before(mirror.losses_of(*index), end);
-        is_new.then_some((index.cast_unsigned(), gaps))
-    };
-    original.losses.keys().filter_map(of_partition).collect()
+fn news(line: &Line, original: &Extent, known: &Extent) -> Option<Extent> {
+    let end = line.source?.end.max(original.end).clamp(0, MAX_OFFSET);
+    // A mirror with another history may have records where its source has a gap.
+    let losses = with_gaps(if line.has_same_history { &original.losses } else { &known.losses });
+    let is_new = end - known.end.max(line.end?) > UNNOTED_OFFSETS || losses != with_gaps(&known.losses);
+    is_new.then_some(Extent { end, losses })
 }
 
 /// Does nothing below the feature level with gaps.
@@ -37,14 +43,39 @@ pub(crate) async fn copy(
     helix: &mut Site,
     name: &str,
     mirror_id: Uuid,
-    gaps: &CopiedGaps,
+    extents: &Extents,
 ) -> Result<(), String> {
-    if gaps.is_empty() || !helix.has_gaps().await? {
+    if extents.is_empty() || !helix.has_gaps().await? {
         return Ok(());
     }
     let resource = topics::alteration(name, mirror_id, Vec::new())
-        .with_unknown_tagged_field(RECOVERIES_TAG, versioned::encode(gaps).into());
+        .with_unknown_tagged_field(RECOVERIES_TAG, versioned::encode(extents).into());
     topics::send(helix, resource)
         .await
         .map_err(|error| format!("can't copy the gaps of topic {name}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::survey::SourceBounds;
+    use crate::ops::losses::Lost;
+
+    #[test]
+    fn a_mirror_learns_a_far_end_once_and_gaps_only_of_its_own_history() {
+        let line = |end, has_same_history| Line {
+            end: Some(20),
+            source: Some(SourceBounds { start: 0, stable_end: 20, end }),
+            has_same_history,
+            ..Line::default()
+        };
+        let (none, far) = (Extent::default(), Extent { end: 900_000, losses: Vec::new() });
+        assert_eq!(news(&line(9000, true), &none, &none), None);
+        assert_eq!(news(&line(900_000, true), &none, &none).as_ref(), Some(&far));
+        assert_eq!(news(&line(901_000, true), &none, &far), None);
+
+        let gapped = Extent { end: 900_000, losses: vec![Lost { gap: 10..900_000, at_ms: 0 }] };
+        assert_eq!(news(&line(900_000, true), &gapped, &far).as_ref(), Some(&gapped));
+        assert_eq!(news(&line(900_000, false), &gapped, &none), Some(far));
+    }
 }

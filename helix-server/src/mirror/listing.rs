@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::client::topics::TopicPartition;
 use crate::config::HostPort;
 use crate::ids::ClusterId;
-use crate::ops::losses::{Lost, named_in};
+use crate::ops::losses::Extent;
 use crate::ops::mirror_fields::{is_tagged, tag_value};
 use crate::ordered::CollectOrdered;
 
@@ -33,8 +33,8 @@ pub(crate) struct Listed {
     pub(crate) replication_factor: i16,
     /// The value of `helix.mirror`.
     pub(crate) source: Option<String>,
-    /// What recoveries have lost, by the numbers of the partitions.
-    pub(crate) losses: BTreeMap<i32, Vec<Lost>>,
+    /// By the numbers of the partitions. Most have none.
+    extents: BTreeMap<i32, Extent>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl Listed {
             let leader = Leader { node: partition.leader_id.0, epoch: partition.leader_epoch };
             *leaders.get_mut(partition.partition_index as usize)? = Some(leader);
         }
-        let losses = topic
+        let extents = topic
             .partitions
             .iter()
-            .filter_map(|it| Some((it.partition_index, named_in(&it.unknown_tagged_fields)?)));
+            .filter_map(|it| Some((it.partition_index, Extent::named_in(&it.unknown_tagged_fields)?)));
         let is_internal = topic.is_internal || name == TIERING_TOPIC;
         Some((
             name,
@@ -68,7 +68,7 @@ impl Listed {
                     .min()
                     .unwrap_or(-1),
                 source: tag_value(&topic.unknown_tagged_fields),
-                losses: losses.collect_map(),
+                extents: extents.collect_map(),
             },
         ))
     }
@@ -80,8 +80,9 @@ impl Listed {
             .is_some_and(|(cluster, _)| cluster == cluster_id)
     }
 
-    pub(crate) fn losses_of(&self, index: i32) -> &[Lost] {
-        self.losses.get(&index).map_or(&[], Vec::as_slice)
+    pub(crate) fn extent(&self, index: i32) -> &Extent {
+        const NONE: &Extent = &Extent { end: 0, losses: Vec::new() };
+        self.extents.get(&index).unwrap_or(NONE)
     }
 
     pub(crate) fn partitions(&self, name: &str) -> impl Iterator<Item = TopicPartition> {

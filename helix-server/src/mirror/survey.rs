@@ -8,6 +8,7 @@ use super::lookups::{Bound, EpochEnds, Found, Lookup, Reports};
 use super::settings::is_purged;
 use super::site::{Listings, Site, Sites};
 use crate::client::topics::TopicPartition;
+use crate::ops::losses::{Lost, outside_gaps};
 use crate::ordered::CollectOrdered;
 
 const DOUBT: &str = "the copier was behind for longer than delete.retention.ms, so deleted keys may remain: run `mirror verify`";
@@ -41,6 +42,8 @@ pub(crate) struct Line {
     /// The offset after the last copied record.
     pub(crate) end: Option<i64>,
     pub(crate) source: Option<SourceBounds>,
+    /// What recoveries have lost in the source.
+    pub(crate) source_losses: Vec<Lost>,
     /// A copier has written to it.
     pub(crate) has_begun: bool,
     /// Its offsets are known to mean the same records in both clusters.
@@ -66,9 +69,13 @@ pub(crate) struct SourceBounds {
 pub(crate) type Survey = BTreeMap<TopicPartition, Line>;
 
 impl Line {
-    /// The offsets that only the source has.
+    /// The offsets that only the source has, without its gaps.
     pub(crate) fn lag(&self) -> Option<i64> {
-        self.source.zip(self.end).map(|(source, end)| source.end.saturating_sub(end.max(source.start)).max(0))
+        self.source_offsets_from(self.end?)
+    }
+
+    pub(crate) fn source_offsets_from(&self, offset: i64) -> Option<i64> {
+        self.source.map(|source| outside_gaps(&self.source_losses, offset.max(source.start)..source.end))
     }
 
     fn with(self, state: State, reason: impl Into<String>) -> Self {
@@ -193,7 +200,9 @@ fn line(
     answers: &Result<Answers<'_>, String>,
 ) -> Line {
     let (end, answers) = (stored.report.end, answers.as_ref().map_err(Clone::clone));
+    let original = answers.as_ref().ok().and_then(|it| it.listing.any_named(&partition.0));
     let mut line = Line {
+        source_losses: original.map(|it| it.extent(partition.1).losses.clone()).unwrap_or_default(),
         start: Some(stored.report.log_start),
         end: Some(end),
         has_begun: stored.report.note.is_some(),
@@ -236,4 +245,19 @@ fn line(
         ),
         Ok(_) => line,
     }
+}
+
+#[test]
+fn a_lag_leaves_out_the_gaps_of_the_source() {
+    let lag = |end| {
+        let source = Some(SourceBounds { start: 0, stable_end: 1003, end: 1003 });
+        Line {
+            end: Some(end),
+            source,
+            source_losses: vec![Lost { gap: 5..1000, at_ms: 0 }],
+            ..Line::default()
+        }
+        .lag()
+    };
+    assert_eq!([0, 5, 1000, 2000].map(lag), [8, 3, 3, 0].map(Some));
 }

@@ -68,10 +68,18 @@ impl Recovery {
         };
         let mut reports = attend(broker, &image, order, selected.as_ref(), &BTreeSet::new()).await;
         reports.extend(of_groups);
-        let refused = earlier
+        let refused: BTreeSet<GroupId> = earlier
             .groups()
             .filter(|group| !reports.get(group).is_some_and(GroupReport::is_forced))
             .collect();
+        for group in earlier.groups().filter(|it| !refused.contains(it)) {
+            reports.entry(group).and_modify(|it| it.name += &remark_on_gap(broker, group));
+        }
+        if let Some(metadata) = reports.get_mut(&METADATA_GROUP).filter(|it| it.is_forced())
+            && image.levels().helix() >= Level::RECOVERIES
+        {
+            metadata.name += " (retention and compaction then wait for `helix-server cluster release`)";
+        }
         earlier.restore(broker, &refused).await;
         let elsewhere = waiting_elsewhere(broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
@@ -255,8 +263,20 @@ async fn standings(
 fn remark_on_history(broker: &Broker, group: GroupId) -> String {
     let end = broker.image().attachments().get(&group).map(|history| history.end());
     end.filter(|end| *end > history::log_end(broker, group)).map_or_else(String::new, |end| {
-        format!(" (continues at offset {end}, after its history in the store; reset groups that are further)")
+        match broker.image().recoveries().continues_at(group) > end {
+            true => format!(" (the store has its history up to offset {end})"),
+            false => format!(
+                " (continues at offset {end}, after its history in the store; reset groups that are further)"
+            ),
+        }
     })
+}
+
+/// Empty unless the last loss of a partition has a gap.
+fn remark_on_gap(broker: &Broker, group: GroupId) -> String {
+    let gap = broker.image().recoveries().losses_of(group).last().map(|it| it.gap.clone());
+    let gap = gap.filter(|it| !it.is_empty() && !broker.hosted().is_mirror(group));
+    gap.map_or_else(String::new, |it| format!(" (continues at offset {}, after a gap)", it.end))
 }
 
 /// Waiting loses nothing, so only a request that names the topic gives up a node that is down.

@@ -456,6 +456,25 @@ async fn until_the_end(
     }
 }
 
+/// A node that restarts in a part of a cut network can't register, but may have records that the others lack.
+async fn name_disk_without_majority(
+    listeners: &mut dyn Listeners,
+    services: &Services,
+    security: &Security,
+) -> ListenError {
+    /// Longer than an election.
+    const PATIENCE: Duration = Duration::from_secs(5);
+    let broker = &services.broker;
+    loop {
+        tokio::time::sleep(PATIENCE).await;
+        if broker.live_leader(METADATA_GROUP).is_none()
+            && replacing_disk::is_known(broker.parts.cluster.own_disk(), broker)
+        {
+            return listeners.name_disk(services, security).await;
+        }
+    }
+}
+
 /// Starts the shards, serves clients until the node stops, and shuts everything down.
 async fn serve(
     parts: &Parts,
@@ -495,6 +514,7 @@ async fn serve(
                 registration.note_start(&services.broker).await;
                 Ok::<_, NodeError>(())
             } => registered?,
+            error = name_disk_without_majority(listeners, &services, &security) => return Err(error.into()),
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::mirror_fields::Tags;
 use crate::ids::NodeId;
 
-/// The field of ListPartitionReassignments for a [`RecoveryReport`], of Metadata for a partition's losses, and
-/// of a mirror's alteration for [`CopiedGaps`]. The whole response to Metadata has it during a hold.
+/// The field of ListPartitionReassignments for a [`RecoveryReport`], and of Metadata for a partition's
+/// [`Extent`]. The whole response to Metadata has it during a hold. A mirror or an attached topic gets the
+/// [`Extents`] of its source in it.
 pub(crate) const RECOVERIES_TAG: i32 = 0x4872;
 /// The field for the [`Gaps`] of a topic that is attached or promoted.
 pub(crate) const GAPS_TAG: i32 = 0x4873;
@@ -16,8 +17,23 @@ pub(crate) const GAPS_TAG: i32 = 0x4873;
 /// The [`Lost::gap`] of each partition of a topic.
 pub(crate) type Gaps = Vec<Range<i64>>;
 
-/// The gaps that partitions of a mirror have copied from their source, by the partitions' numbers.
-pub(crate) type CopiedGaps = Vec<(u32, Vec<Lost>)>;
+/// By the numbers of their partitions.
+pub(crate) type Extents = Vec<(u32, Extent)>;
+
+/// What is known of a partition's offsets besides its records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extent {
+    /// An offset that readers may have reached, here or in the partition's source.
+    pub(crate) end: i64,
+    pub(crate) losses: Vec<Lost>,
+}
+
+impl Extent {
+    /// From the fields of a partition in a response to Metadata.
+    pub(crate) fn named_in(fields: &Tags) -> Option<Self> {
+        serde_json::from_slice(fields.get(&RECOVERIES_TAG)?).ok()
+    }
+}
 
 /// A loss of records in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,14 +54,20 @@ pub(crate) struct RecoveryReport {
     pub(crate) with_new_disks: Vec<NodeId>,
 }
 
-/// The losses in the fields of a partition in a response to Metadata.
-pub(crate) fn named_in(fields: &Tags) -> Option<Vec<Lost>> {
-    serde_json::from_slice(fields.get(&RECOVERIES_TAG)?).ok()
+/// The losses that have left a gap.
+pub(crate) fn with_gaps(losses: &[Lost]) -> Vec<Lost> {
+    losses.iter().filter(|it| !it.gap.is_empty()).cloned().collect()
 }
 
-/// The losses with a gap that a copy with this end has passed.
-pub(crate) fn gaps_before(losses: &[Lost], end: i64) -> Vec<Lost> {
-    losses.iter().filter(|it| !it.gap.is_empty() && it.gap.end <= end).cloned().collect()
+/// The losses as far as they concern a copy with this end.
+pub(crate) fn up_to(losses: &[Lost], end: i64) -> Vec<Lost> {
+    let reached = losses.iter().filter(|it| it.gap.start < end || it.gap.is_empty());
+    reached.map(|it| Lost { gap: it.gap.start..it.gap.end.min(end.max(it.gap.start)), ..*it }).collect()
+}
+
+/// How many of these offsets lie in no gap.
+pub(crate) fn outside_gaps(losses: &[Lost], offsets: Range<i64>) -> i64 {
+    offsets.end.saturating_sub(offsets.start).saturating_sub(in_gaps(losses, &offsets)).max(0)
 }
 
 /// How many of these offsets lie in gaps. The gaps of a partition are in order, and don't overlap.
@@ -113,6 +135,13 @@ mod tests {
             [102, 101, 9, 7]
         );
         assert_eq!(before_end(&losses, 103, 4), 9, "the second gap is not in the log yet");
+    }
+
+    #[test]
+    fn a_copy_has_only_the_gaps_that_it_has_reached() {
+        let losses = lost(&[10..100, 200..300, 400..400]);
+        assert_eq!(up_to(&losses, 200), lost(&[10..100, 400..400]));
+        assert_eq!(up_to(&losses, 250), lost(&[10..100, 200..250, 400..400]));
     }
 
     #[test]

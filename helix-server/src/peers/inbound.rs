@@ -232,8 +232,12 @@ async fn receive_hello(
         }
     };
     let decision = context.admit(&hello);
-    if end.is_of_majority && matches!(decision, Err(Refusal::Removed { .. })) {
-        context.split.note_majority(hello.from.node);
+    if let Err(removal @ Refusal::Removed { .. }) = decision {
+        if end.is_of_majority {
+            context.split.note_majority(hello.from.node, hello.from.replica);
+        } else if context.split.is_of_majority(hello.from.replica) {
+            return Err(InboundError::Refused(removal));
+        }
     }
     let response = match decision {
         Ok(()) => HelloResponse::Welcome(context.me(), context.about.clone()),

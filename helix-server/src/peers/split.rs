@@ -1,16 +1,19 @@
 //! What a node knows of a cluster that a recovery has split, because it gave up nodes that were only cut off.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
-use crate::ids::NodeId;
+use crate::ids::{NodeId, ReplicaId};
 
 /// A node of the other part. The minority forgets it only in a restart, because it must take no more records.
 #[derive(Debug, Default)]
 pub(crate) struct Split {
     minority: Mutex<Option<NodeId>>,
     majority: OnceLock<NodeId>,
+    /// The disks that have said that they belong to that majority.
+    serving_disks: Mutex<BTreeSet<ReplicaId>>,
 }
 
 impl Split {
@@ -33,7 +36,13 @@ impl Split {
         self.minority.lock().take_if(|it| *it == node);
     }
 
-    pub(super) fn note_majority(&self, node: NodeId) {
+    pub(super) fn note_majority(&self, node: NodeId, disk: ReplicaId) {
         self.majority.get_or_init(|| node);
+        self.serving_disks.lock().insert(disk);
+    }
+
+    /// Such a disk must not hear of its removal again. After a restart, its node would obey.
+    pub(super) fn is_of_majority(&self, disk: ReplicaId) -> bool {
+        self.serving_disks.lock().contains(&disk)
     }
 }

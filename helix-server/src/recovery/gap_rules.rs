@@ -14,6 +14,8 @@ pub(crate) struct Known {
     pub(crate) from: i64,
     /// The ends of its copies and of earlier gaps, and the offsets of its groups.
     pub(crate) offsets: Vec<i64>,
+    /// The end that its leaders have last noted in the metadata.
+    pub(crate) noted_end: i64,
     /// What its last pace would have added; `None` if no replica has a record.
     pub(crate) expected: Option<i64>,
     /// The highest end among the other partitions of its topic.
@@ -24,12 +26,14 @@ impl Known {
     /// `least_margin` is the operator's.
     pub(crate) fn continues_at(&self, least_margin: i64) -> i64 {
         let plausible = self.offsets.iter().copied().filter(|it| it.saturating_sub(self.from) <= MAX_GAP);
-        let highest = plausible.fold(self.from, i64::max);
+        let highest = plausible.fold(self.from.max(self.noted_end), i64::max);
+        // It may have got a quarter further than the metadata knows.
+        let unnoted = if self.from < self.noted_end { self.noted_end / 2 } else { 0 };
         let margin = match self.expected {
             Some(count) => count.saturating_mul(PACE_FACTOR),
             None => highest.max(self.largest_sibling.saturating_mul(2)),
         };
-        highest + margin.max(least_margin).clamp(LEAST_MARGIN, MAX_GAP)
+        highest + margin.max(unnoted).max(least_margin).clamp(LEAST_MARGIN, MAX_GAP)
     }
 }
 
@@ -98,6 +102,7 @@ mod tests {
             offsets: offsets.to_vec(),
             expected,
             largest_sibling: 2_000_000,
+            noted_end: 0,
         };
         assert_eq!(known(&[7, 100], Some(10)).continues_at(0), 1_000_100);
         assert_eq!(known(&[100], Some(3_000_000)).continues_at(0), 12_000_100);
@@ -105,5 +110,6 @@ mod tests {
         assert_eq!(known(&[i64::MAX], Some(i64::MAX)).continues_at(0), 50 + MAX_GAP);
         assert_eq!(known(&[], None).continues_at(0), 4_000_050, "only its siblings tell of its size");
         assert_eq!(known(&[9_000_000], None).continues_at(0), 18_000_000);
+        assert_eq!(Known { noted_end: 8_000_000, ..known(&[100], Some(10)) }.continues_at(0), 12_000_000);
     }
 }

@@ -23,7 +23,7 @@ use crate::coordinator::lag;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
 use crate::levels::Level;
-use crate::ops::losses::{Lost, in_gaps, with_loss};
+use crate::ops::losses::{Lost, outside_gaps, with_loss};
 use crate::ops::recovery_plan::{Gap, GroupPlan, Loss, Plan};
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
@@ -60,16 +60,12 @@ pub(crate) async fn add_to(plan: &mut Plan, sources: Sources<'_>, wanted: Gap) {
             let offsets = ends.chain(committed.iter().map(|(_, offset)| *offset));
             let known = Known {
                 from,
-                offsets: offsets
-                    .chain([image.recoveries().continues_at(it.group), image.recoveries().reached(it.group)])
-                    .collect(),
+                offsets: offsets.chain([image.recoveries().continues_at(it.group)]).collect(),
+                noted_end: image.recoveries().reached(it.group),
                 expected: gathered.expected.get(&it.group).copied(),
                 largest_sibling: largest.get(&it.topic).copied().unwrap_or(0),
             };
-            // The partition may have got a quarter further than the metadata knows.
-            let reached = image.recoveries().reached(it.group);
-            it.continues_at =
-                Some(known.continues_at(margin.max(if from < reached { reached / 2 } else { 0 })));
+            it.continues_at = Some(known.continues_at(margin));
         }
         it.groups = committed.into_iter().map(|(name, _)| name).collect();
     }
@@ -108,7 +104,7 @@ async fn largest_ends<'a>(
     let ends = lag::records_ends(broker, groups).await;
     let count = |group| {
         let end = *ends.get(&group)?;
-        Some(end - in_gaps(image.recoveries().losses_of(group), &(0..end)))
+        Some(outside_gaps(image.recoveries().losses_of(group), 0..end))
     };
     let largest = |topic: &TopicImage| topic.partitions.iter().filter_map(|it| count(it.group)).max();
     topics.into_iter().filter_map(|(name, topic)| Some((name.clone(), largest(topic)?))).collect()

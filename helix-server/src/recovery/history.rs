@@ -166,6 +166,11 @@ async fn description(broker: &Broker, group: GroupId) -> Result<Option<(Descript
     remote.call(move |store| async move { Description::find(&store, folder).await }).await
 }
 
+/// A plan that is made sooner after a start would take a healthy store for a silent one.
+pub(crate) async fn await_store(broker: &Broker) {
+    after_start(broker, || !broker.tier().remote.exists() || broker.tier().is_probed()).await;
+}
+
 /// Waits for something that takes seconds after a start.
 async fn after_start(broker: &Broker, holds: impl Fn() -> bool) {
     let until = broker.parts.started + PROOF_TIME;

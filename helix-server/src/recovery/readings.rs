@@ -15,7 +15,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::call::{GroupCall, OffsetMetrics};
 use crate::coordinator::groups::stored_offsets::{self, StoredOffsets};
 use crate::entry::ToWal;
-use crate::ops::losses::{Lost, in_gaps};
+use crate::ops::losses::{Lost, outside_gaps};
 use crate::partition::reader::limits;
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,9 +87,8 @@ fn expected(wal: &Wal, group: GroupId, losses: &[Lost], now_ms: i64) -> Option<i
     let newest_ms = written_ms(bounds.next_offset.0.checked_sub(1)?)?;
     let period_ms = now_ms.saturating_sub(newest_ms).max(LEAST_PERIOD_MS);
     let first = limits::first_young(wal, group, 0, newest_ms.saturating_sub(period_ms)).ok()??;
-    let offsets = first..bounds.next_offset.0 as i64;
-    let count = offsets.end - offsets.start - in_gaps(losses, &offsets);
-    // A mirror may have gaps that are no losses of this cluster.
+    let count = outside_gaps(losses, first..bounds.next_offset.0 as i64);
+    // A mirror of a compacted topic has offsets without bytes.
     let count = count.min(wal.log_bytes(group.to_wal()).ok()?.cast_signed());
     if first > bounds.start_offset.0 as i64 {
         return Some(count);

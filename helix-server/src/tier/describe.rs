@@ -16,6 +16,7 @@ use super::{Tier, lost_deletion, set_aside};
 use crate::config::tiering::is_enabled;
 use crate::config::topic::{OF_MIRRORS, TopicConfig};
 use crate::controller::image::TopicImage;
+use crate::ops::losses::with_gaps;
 use crate::partition::history::History;
 use crate::partition::segments::Segment;
 use crate::partition::tier_status::Described;
@@ -268,6 +269,7 @@ impl Due {
                 written_ms: tier.env.stamp_ms(),
                 attachment,
                 segments,
+                gaps: with_gaps(tier.image.load().recoveries().losses_of(group)),
             },
         ))
     }

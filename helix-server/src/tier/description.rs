@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use crate::controller::attachments::{Attachment, Folder};
 use crate::ids::{ClusterId, GroupId};
+use crate::ops::losses::Lost;
 use crate::partition::history::History;
 use crate::partition::segments::Segment;
 use crate::store::object::{frame, unframe};
@@ -47,6 +48,9 @@ pub(crate) struct Description {
     pub(crate) attachment: Attachment,
 
     pub(crate) segments: Vec<Segment>,
+    /// The gaps that recoveries have left. Any follow in a frame of their own, which 0.4.0 doesn't read.
+    #[serde(skip)]
+    pub(crate) gaps: Vec<Lost>,
 }
 
 impl Version {
@@ -96,7 +100,10 @@ pub(crate) async fn of_cluster(
 impl Description {
     pub(crate) async fn read(store: &Store, folder: Folder, version: Version) -> Result<Self, StoreError> {
         let name = version.name(folder);
-        let (it, _) = unframe::<Self>(&name, &store.get(&name, None).await?)?;
+        let (mut it, rest) = unframe::<Self>(&name, &store.get(&name, None).await?)?;
+        if !rest.is_empty() {
+            it.gaps = unframe(&name, &rest)?.0;
+        }
         (it.attachment.is_valid() && it.partition < it.topic.partitions)
             .then_some(it)
             .ok_or_else(|| StoreError::damaged(&name))
@@ -109,7 +116,8 @@ impl Description {
         version: Version,
     ) -> Result<(), StoreError> {
         let name = version.name(folder);
-        store.put(&name, vec![frame(&name, self)], PutMode::Overwrite).await
+        let gaps = (!self.gaps.is_empty()).then(|| frame(&name, &self.gaps));
+        store.put(&name, [frame(&name, self)].into_iter().chain(gaps).collect(), PutMode::Overwrite).await
     }
 
     /// The newest of these versions, whose segments are moved to the history. It fails if that has a hole.

@@ -67,6 +67,12 @@ pub(crate) async fn mistaken_recovery(world: &mut World) -> Result<Place, String
     }
     world.network.heal();
     sleep(OUTAGE).await;
+    // Nor is a restart after the repair, when the minority responds at once.
+    if let Some(&restarting) = others.last().filter(|_| others.len() > 3) {
+        world.machines[restarting].kill_process();
+        world.machines[restarting].start();
+        sleep(OUTAGE).await;
+    }
     for &place in &others {
         if let Some(ended) = world.machines[place].reap().await {
             return Err(format!("node {} of a serving majority has stopped: {ended:?}", place + 1));

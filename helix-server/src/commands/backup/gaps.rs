@@ -12,9 +12,10 @@ use crate::commands::time::now_ms;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::listing::Listing;
 use crate::mirror::site::Site;
-use crate::ops::losses::Gaps;
+use crate::ops::losses::{Gaps, outside_gaps};
+use crate::ops::mirror_fields::MAX_OFFSET;
 use crate::ops::recovery_plan::Gap;
-use crate::recovery::gap_rules::{Known, Pace};
+use crate::recovery::gap_rules::{Known, MAX_GAP, Pace};
 
 pub(super) struct GapPlan {
     wanted: Option<Gap>,
@@ -25,8 +26,24 @@ pub(super) struct GapPlan {
 }
 
 impl GapPlan {
-    pub(super) async fn of(wanted: Option<Gap>, catalog: &mut Catalog<'_>) -> Result<Self, String> {
-        Ok(Self { wanted, newest: catalog.newest().await?, chosen: RefCell::default() })
+    /// Raises the extents of the choices to all that the backup knows.
+    pub(super) async fn of(
+        wanted: Option<Gap>,
+        catalog: &mut Catalog<'_>,
+        choices: &mut [Choice],
+    ) -> Result<Self, String> {
+        let newest = catalog.newest().await?;
+        for choice in choices {
+            raise(choice, &newest);
+            let (names, saved_ms) =
+                ([choice.name.clone(), choice.saved_name.clone()], choice.topic.chain.saved_ms());
+            for gone in
+                newest.gone.iter().filter(|it| names.contains(&it.name) && Some(it.time_ms) >= saved_ms)
+            {
+                catalog.at(gone.time_ms).await?.inspect(|manifest| raise(choice, manifest));
+            }
+        }
+        Ok(Self { wanted, newest, chosen: RefCell::default() })
     }
 
     /// Chooses the gaps for a mirror that has all its records.
@@ -48,16 +65,6 @@ impl GapPlan {
         .await
         {
             all.insert(name, self.gaps(choice, known?, wanted));
-        }
-        // The manifests of 0.4.0 don't tell how far such a topic had got.
-        let is_end_unknown =
-            choice.topic.chain.is_held_up() && !self.newest.extents.contains_key(&choice.topic.id);
-        if is_end_unknown && wanted == Gap::default() {
-            warn(&format!(
-                "topic {} was saved only up to an open transaction. If readers had got beyond its gap, delete it, and \
-                 restore it with --gap",
-                choice.name
-            ));
         }
         self.chosen.borrow_mut().extend(all.clone());
         Ok(all)
@@ -82,7 +89,7 @@ impl GapPlan {
     }
 
     fn newest_of(&self, choice: &Choice) -> Option<&Topic> {
-        self.newest.topics.values().find(|it| it.id == choice.topic.id)
+        self.newest.topics.get(&choice.saved_name).filter(|it| it.id == choice.topic.id)
     }
 
     /// The same for every round, so that a later restore continues higher whichever it chooses.
@@ -97,22 +104,40 @@ impl GapPlan {
 
     fn gaps(&self, choice: &Choice, partitions: Vec<Known>, wanted: Gap) -> Gaps {
         let (newest, extents) = (self.newest_of(choice), self.newest.extents.get(&choice.topic.id));
-        let gap = |(index, mut known): (i32, Known)| {
-            for topic in newest.into_iter().chain([&choice.topic]) {
-                let chains = topic.successor.iter().chain([&topic.chain]);
-                known.offsets.extend(chains.filter_map(|it| Some(it.parts.get(index as usize)?.end)));
-                known.offsets.extend(topic.offsets.values().filter_map(|it| Some(it.get(&index)?.0)));
-            }
-            if let Some(extent) = extents.and_then(|it| it.get(index as usize)) {
-                known.offsets.push(extent.end);
-                // The saved records say nothing of the pace after them.
-                let unsaved = newest
-                    .and_then(|it| it.chain.parts.get(index as usize))
-                    .map_or(0, |it| extent.records_after(it.end));
-                known.expected = known.expected.map(|it| it.max(unsaved));
-            }
+        // The manifests of 0.4.0 don't tell how far such a topic had got.
+        if newest.is_some_and(|it| it.chain.is_held_up()) && extents.is_none() && wanted == Gap::default() {
+            warn(&format!(
+                "topic {} was saved only up to an open transaction. If readers had got beyond its gap, it needs --gap",
+                choice.name
+            ));
+        }
+        let unsaved = |index: usize| {
+            let (extent, part) = (extents?.get(index)?, newest?.chain.parts.get(index)?);
+            Some(outside_gaps(&extent.losses, part.end..extent.end))
+        };
+        let gap = |(index, mut known): (usize, Known)| {
+            known.offsets.extend(choice.extents.get(index).map(|it| it.end));
+            // The saved records say nothing of the pace after them.
+            known.expected = known.expected.map(|it| it.max(unsaved(index).unwrap_or(0)));
             gaps::after(&known, wanted)
         };
-        (0..).zip(partitions).map(gap).collect()
+        partitions.into_iter().enumerate().map(gap).collect()
+    }
+}
+
+/// Takes the offsets of the chosen topic in another round, and of a later one with its name. An earlier restore
+/// may have made that.
+fn raise(choice: &mut Choice, manifest: &Manifest) {
+    let same = manifest.topics.get(&choice.saved_name).filter(|it| it.id == choice.topic.id);
+    for topic in same.into_iter().chain(manifest.topics.get(&choice.name)).chain([&choice.topic]) {
+        for (index, extent) in choice.extents.iter_mut().enumerate() {
+            let chains = topic.successor.iter().chain([&topic.chain]);
+            let ends = chains.filter_map(|it| Some(it.parts.get(index)?.end));
+            let end_in_cluster = manifest.extents.get(&topic.id).and_then(|all| Some(all.get(index)?.end));
+            let commits = topic.offsets.values().filter_map(|it| Some(it.get(&(index as i32))?.0));
+            let plausible = extent.end..=extent.end.saturating_add(MAX_GAP).min(MAX_OFFSET);
+            let highest = ends.chain(end_in_cluster).chain(commits).filter(|it| plausible.contains(it)).max();
+            extent.end = highest.unwrap_or(extent.end);
+        }
     }
 }

@@ -30,7 +30,7 @@ use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::holdings::Kind;
 use crate::mirror::listing::Listing;
 use crate::mirror::site::Site;
-use crate::mirror::{self, Side, acls, expiry, pins, topics};
+use crate::mirror::{Side, acls, expiry, pins, topics};
 use crate::ops::tier_report::ATTACH_TAG;
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::store::Store;
@@ -120,7 +120,7 @@ impl RestoreArgs {
         choices.iter_mut().zip(&self.name).for_each(|(choice, name)| choice.name.clone_from(name));
         put_schemas_first(&mut choices, &manifest, &listing);
         self.check(site, &listing, &manifest).await?;
-        let gaps = GapPlan::of(self.gap.possible(site).await?, &mut catalog).await?;
+        let gaps = GapPlan::of(self.gap.possible(site).await?, &mut catalog, &mut choices).await?;
         let history = self.history.find(site, &listing, &manifest, &mut choices).await?;
         widen_begun(&mut choices, &listing);
         for choice in choices.iter_mut().filter(|it| !it.is_registry()) {
@@ -367,7 +367,6 @@ impl RestoreArgs {
             // Much time may have passed since it was filled.
             if fill::is_whole(site, &listing, choice, false).await {
                 let pins = pins::of_mirrors(site, &listing, &[name]).await?;
-                mirror::gaps::copy(site, name, target.id, &choice.gaps).await?;
                 let gaps = gaps.after(site, &listing, choice).await?;
                 topics::promote(site, &[(name, target.id)], &pins, &gaps, false).await?;
                 warn_of_pins(&pins);

@@ -69,11 +69,9 @@ impl LastKnown {
         let Some(wanted) = wanted else { return Ok(BTreeMap::new()) };
         let is_due = |name: &&String| listing.topics[*name].source.is_some() && *name != SCHEMAS_TOPIC;
         let mirrors = Vec::from_iter(names.iter().filter(is_due));
-        let lag = self.reports.iter().filter_map(|(_, it)| it.lag).max().unwrap_or(0);
         let (commits, mut all) = (highest_commits(helix, listing).await, BTreeMap::new());
         for (name, partitions) in gaps::of_mirrors(helix, listing, &mirrors, self.complete_ms(), None).await {
             let gap = |(index, mut known): (i32, Known)| {
-                known.offsets.push(known.from.saturating_add(lag));
                 known.offsets.extend(commits.get(&(name.clone(), index)));
                 gaps::after(&known, wanted)
             };

@@ -314,10 +314,10 @@ impl RunArgs {
             topics::learn_rules(sites, both, &choices, shared).await?;
             checked.survey = Some(survey(sites, listings).await);
         }
-        let known = (&mut watch.guard, &*checked.survey.get_or_insert_default());
-        topics::follow(sites, [listings.source()?, &listings.helix], known, &choices, shared).await?;
-        let surveyed = checked.survey.get_or_insert_default();
-        gaps::follow(&mut sites.helix, [listings.source()?, &listings.helix], surveyed).await?;
+        let (both, surveyed) =
+            ([listings.source()?, &listings.helix], &*checked.survey.get_or_insert_default());
+        gaps::follow(&mut sites.helix, both, surveyed).await.unwrap_or_else(|error| shared.report(error));
+        topics::follow(sites, both, (&mut watch.guard, surveyed), &choices, shared).await?;
         Ok(self.standby && may_create)
     }
 

@@ -53,7 +53,7 @@ pub(super) fn summary(survey: &Survey, earlier: Option<i64>, elapsed: Duration) 
     let mut parts =
         Vec::from_iter(states.map(|(count, word)| format!("{} {word}", counted(count, "partition"))));
     let total: f64 =
-        unpromoted(survey).filter_map(|line| line.source).map(|it| (it.end - it.start) as f64).sum();
+        unpromoted(survey).filter_map(|line| line.source_offsets_from(0)).map(|it| it as f64).sum();
     match lag(unpromoted(survey)) {
         _ if survey.is_empty() => return "no mirrors".to_owned(),
         _ if unpromoted(survey).next().is_none() => {}

@@ -17,7 +17,7 @@ use crate::client::offsets::Isolation;
 use crate::client::topics::Topic;
 use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion, deletion_needs_level, is_true};
 use crate::levels::{HELIX_VERSION, Level};
-use crate::ops::losses::in_gaps;
+use crate::ops::losses::outside_gaps;
 use crate::ops::tier_report::{DescribedTier, TIER_TAG};
 use crate::ordered::CollectOrdered;
 pub(super) use expiry::Expiry;
@@ -163,15 +163,12 @@ async fn losses(
     let partitions = Vec::from_iter(topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
     let (first, next, mut errors) = limits_now(cluster, &partitions).await;
     let lost = cluster.losses(&partitions).await.map_err(|error| errors.push(error)).unwrap_or_default();
-    let records =
-        |key, offsets: std::ops::Range<i64>| offsets.end - offsets.start - in_gaps(lost.of(key), &offsets);
-    let span = |(key, end): (_, &i64)| first.get(key).map_or(0, |first| records(key, *first..*end).max(0));
+    let span =
+        |(key, end): (_, &i64)| first.get(key).map_or(0, |first| outside_gaps(lost.of(key), *first..*end));
     let (all, mut lines) = (next.iter().map(span).sum::<i64>(), Vec::new());
     for removal in removals.iter().filter(|_| all > 0) {
         lines.extend(match *removal {
-            Removal::OlderThanMs(..SOON_MS) => {
-                Some(format!("This deletes all records within that time: up to {all}."))
-            }
+            Removal::OlderThanMs(..SOON_MS) => Some(format!("This soon deletes all records: up to {all}.")),
             Removal::OlderThanMs(age_ms) => {
                 let before_ms = (time::now_ms() - age_ms).max(0);
                 let (kept, more) = cluster.offsets_now(&partitions, before_ms, Isolation::Uncommitted).await;

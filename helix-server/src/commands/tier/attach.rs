@@ -27,7 +27,7 @@ use crate::mirror::lookups::{Bound, Lookup};
 use crate::mirror::settings::Values;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, topics};
-use crate::ops::losses::{GAPS_TAG, Gaps};
+use crate::ops::losses::{GAPS_TAG, Gaps, RECOVERIES_TAG};
 use crate::ops::tier_report::{ATTACH_TAG, FORGOTTEN_TAG};
 use crate::ordered::CollectOrdered;
 use crate::store::Store;
@@ -245,6 +245,8 @@ impl AttachArgs {
             .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor))
             .with_unknown_tagged_field(ATTACH_TAG, versioned::encode(&history).into());
         new.unknown_tagged_fields.extend(gaps.map(|it| (GAPS_TAG, versioned::encode(it).into())));
+        new.unknown_tagged_fields
+            .extend(gaps.map(|_| (RECOVERIES_TAG, versioned::encode(&found.extents()).into())));
         new.configs.retain(|it| it.name.as_str() != MIRROR);
         let response = site.any(&topics::creation(self.dry_run).with_topics(vec![new]), 5..=7).await?;
         if response.topics.iter().any(|it| it.error_code == ResponseError::TopicAlreadyExists.code()) {

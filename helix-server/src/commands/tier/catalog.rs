@@ -63,13 +63,14 @@ pub(super) async fn of_cluster(
         ));
         if let Err(lost @ StoreError::Lost { .. }) = &outcome {
             warn(&format!("{lost}: put it back, or delete it to use the description before it"));
-        } else if let Some((Description { topic, partition, written_ms, attachment, .. }, history)) = outcome?
+        } else if let Some((Description { topic, partition, written_ms, attachment, gaps, .. }, history)) =
+            outcome?
         {
             all.push(Described {
                 topic,
                 partition,
                 written_ms,
-                part: Part::of(folder, attachment, &history),
+                part: Part::of(folder, attachment, &history, gaps),
             });
         }
     }

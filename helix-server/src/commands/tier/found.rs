@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::succession::Standing;
 use crate::controller::attachments::{Attachment, Folder};
 use crate::ids::ClusterId;
+use crate::ops::losses::{Extent, Extents, Lost, outside_gaps};
 use crate::ordered::OrderBy;
 use crate::partition::history::History;
 use crate::recovery::gap_rules::{Known, PERIODS_MS, Pace};
@@ -38,6 +39,8 @@ pub(crate) struct Part {
     described_end: i64,
     /// See [`Pace::counts`].
     newest_counts: [i64; 3],
+    /// Those of earlier losses.
+    gaps: Vec<Lost>,
 }
 
 pub(super) struct Described {
@@ -48,25 +51,30 @@ pub(super) struct Described {
 }
 
 impl Part {
-    pub(super) fn of(folder: Folder, attachment: Attachment, history: &History) -> Self {
+    pub(super) fn of(folder: Folder, attachment: Attachment, history: &History, gaps: Vec<Lost>) -> Self {
         let newest_ms = history.segments.iter().map(|it| it.written_ms).max();
         let count = |period_ms: i64| {
             let newest = history
                 .segments
                 .iter()
                 .filter(|it| Some(it.written_ms.saturating_add(period_ms)) > newest_ms);
-            // The offsets of an earlier gap have no bytes.
-            newest.map(|it| (it.end - it.start).min(it.bytes.cast_signed())).sum()
+            // A mirror of a compacted topic has offsets without bytes.
+            newest.map(|it| outside_gaps(&gaps, it.start..it.end).min(it.bytes.cast_signed())).sum()
         };
         Self {
             described_end: attachment.end(),
             newest_counts: PERIODS_MS.map(count),
+            gaps,
             folder,
             start: history.log_start,
             bytes: history.segments.iter().map(|it| it.bytes).sum(),
             newest_ms,
             attachment,
         }
+    }
+
+    fn highest_offset(&self) -> i64 {
+        self.gaps.iter().map(|it| it.gap.end).fold(self.described_end, i64::max)
     }
 
     /// Lets it end where `before` does.
@@ -97,6 +105,14 @@ impl Found {
         self.partitions.values().any(|it| it.bytes > 0)
     }
 
+    /// Those of the partitions that have gaps.
+    pub(super) fn extents(&self) -> Extents {
+        let with_gaps = self.partitions.iter().filter(|(_, it)| !it.gaps.is_empty());
+        with_gaps
+            .map(|(number, it)| (*number, Extent { end: it.described_end, losses: it.gaps.clone() }))
+            .collect()
+    }
+
     /// How far each partition may have got, here or in one of the `others` that has attached it.
     pub(super) fn known(&self, others: &[Self], now_ms: i64) -> impl Iterator<Item = Known> {
         let seen_ms = self.seen_ms.unwrap_or(self.written_ms);
@@ -113,9 +129,10 @@ impl Found {
             };
             Known {
                 from: part.map_or(0, |it| it.attachment.end()),
-                offsets: successors.chain(part).map(|it| it.described_end).collect(),
+                offsets: successors.chain(part).map(Part::highest_offset).collect(),
                 expected: part.map(|it| pace(it).expected()),
                 largest_sibling,
+                ..Known::default()
             }
         })
     }
@@ -201,6 +218,7 @@ pub(super) mod tests {
             attachment,
             described_end: end,
             newest_counts: [0; 3],
+            gaps: Vec::new(),
         };
         Described { topic, partition: 0, written_ms: 0, part }
     }

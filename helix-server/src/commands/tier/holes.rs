@@ -97,5 +97,5 @@ async fn of_part(store: &Store, part: &Part) -> Result<Option<Hole>, String> {
     let mut attachment = part.attachment.clone();
     history.segments.truncate(at);
     attachment.cut_at(history.end());
-    Ok(Some(Hole { first_name, count, end, before: Part::of(part.folder, attachment, &history) }))
+    Ok(Some(Hole { first_name, count, end, before: Part::of(part.folder, attachment, &history, Vec::new()) }))
 }

@@ -20,6 +20,7 @@ use crate::monitor::bug_report;
 use crate::ops::http::ClusterHandler;
 use crate::ops::recovery_plan::{ClusterRequest, Plan, Progress};
 use crate::recovery::gaps;
+use crate::recovery::history;
 use crate::recovery::plan::{self, Patience};
 
 /// Several operators may look at plans before one of them confirms.
@@ -92,6 +93,7 @@ impl ClusterRecovery {
 async fn make_plan(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
     check_known(broker, lost)?;
     check_accepted(broker)?;
+    history::await_store(broker).await;
     let (id, made_by) =
         (broker.env().random_u64() >> 11, Some((broker.node(), broker.cluster_id().to_string())));
     Ok(Plan { id, made_by, ..plan::make(broker, lost, Patience::Long).await })

@@ -18,7 +18,7 @@ async fn a_terminal_is_asked_before_a_setting_deletes_records() {
     for (line, expected) in [
         (
             "configs set --topic kept retention.ms=7",
-            ["from no limit to 7 ms", "all records within that time: up to 2"],
+            ["from no limit to 7 ms", "soon deletes all records: up to 2"],
         ),
         ("configs unset --topic kept retention.ms", ["from no limit to 7d", "up to 1 of 2 records"]),
         ("topics alter kept --config retention.bytes=5", ["to 5 bytes", "records of 1 partition"]),

@@ -301,6 +301,27 @@ async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
 }
 
 #[tokio::test]
+async fn an_attached_history_keeps_the_gap_of_an_earlier_attachment_on_record() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", folder.path().display());
+    let (mut last, mut connection, _lost) = tiered(&url).await;
+    produce(&mut connection, 1).await;
+    until_trimmed(&mut connection, 1).await;
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for (end, data) in [50_000_002, 100_000_003].into_iter().zip(&directories) {
+        let lost_id = last.run("cluster --json").json()["cluster_id"].as_str().unwrap().to_owned();
+        let (cluster, _) = start(Level::NEWEST, data, &url).await;
+        cluster.run("topics delete topic").ok();
+        cluster.run(&format!("tier attach {url} --cluster {lost_id} --gap 50000000")).ok();
+        connection = cluster.node.connect_to(TOPIC).await;
+        produce(&mut connection, 1).await;
+        until_trimmed(&mut connection, end).await;
+        last = cluster;
+    }
+    assert_eq!(last.run("consume topic --from -3 --json").ok().lines().count(), 3);
+}
+
+#[tokio::test]
 async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", folder.path().display());

@@ -9,7 +9,7 @@ use crate::support::node::metric_of;
 use crate::support::writer::Writer;
 
 /// Returns the time of the round.
-fn save(cluster: &Cluster, url: &str) -> String {
+pub(super) fn save(cluster: &Cluster, url: &str) -> String {
     cluster.run(&format!("backup run {url} --once")).ok();
     cluster.run(&format!("backup list {url} --json")).json()["time"].as_str().unwrap().to_owned()
 }

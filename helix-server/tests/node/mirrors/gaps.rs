@@ -6,7 +6,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, TopicName};
 
 use super::*;
 use crate::program::store;
-use crate::support::node::call;
+use crate::support::node::{call, metric_of};
 use crate::support::writer::Writer;
 
 /// The offsets of the first batch that a fetch from the gap gets, which has room for only a few bytes.
@@ -97,4 +97,55 @@ async fn a_gap_exceeds_the_records_behind_an_open_transaction() {
     let restored = pair.helix.run(&format!("backup restore {url} --topic t --gap 50000000"));
     assert_has(restored.ok(), "after a gap from 2");
     assert_eq!(continues_at(&pair.helix), 10_003 + 50_000_000);
+}
+
+#[tokio::test]
+async fn a_forced_promotion_exceeds_the_source_only_where_the_mirror_is_behind() {
+    let pair = Pair::start().await;
+    for topic in ["t", "idle"] {
+        pair.write(topic, "a b");
+    }
+    let mut writer = Writer::new(&pair.source.node, "t", "shop", 600_000).await;
+    writer.write("open", 1).await.unwrap();
+    pair.source.run_with("produce t", &"x\n".repeat(300_000)).ok();
+    let (mut copier, http) = pair.copier();
+    let lag = async || metric_of(&http, "helix_mirror_lag_offsets").await.filter(|it| *it as i64 == 300_001);
+    until("the lag behind the transaction", lag).await;
+    pair.until_copied("idle", "0:a 1:b").await;
+    copier.kill();
+    pair.helix.run("mirror promote --all --force --yes --gap 50000000").ok();
+    assert_eq!(continues_at(&pair.helix), 300_003 + 50_000_000);
+    assert_eq!(
+        pair.helix.run("topics describe idle --json").json()[0]["losses"][0]["continues_at"],
+        50_000_002
+    );
+}
+
+#[tokio::test]
+async fn a_restore_of_an_earlier_round_exceeds_the_topic_that_an_earlier_restore_has_made() {
+    let (pair, (url, _folder)) = (Pair::start().await, store());
+    let source = &pair.source;
+    pair.write("t", "a b");
+    let first_round = backups::save(source, &url);
+    source.run("topics delete t").ok();
+    source.run(&format!("backup restore {url} --topic t --gap 50000000")).ok();
+    pair.write("t", "c");
+    for is_gone in [false, true] {
+        if is_gone {
+            source.run("topics delete t").ok();
+        }
+        backups::save(source, &url);
+        pair.helix.run(&format!("backup restore {url} --topic t --at {first_round} --gap 7000000")).ok();
+        assert_eq!(continues_at(&pair.helix), 50_000_003 + 7_000_000, "{is_gone}");
+        pair.helix.run("topics delete t").ok();
+    }
+}
+
+#[tokio::test]
+async fn a_restore_that_stays_a_mirror_knows_the_gaps_of_its_backup() {
+    let (pair, (url, _folder)) = (with_a_gap().await, store());
+    backups::save(&pair.source, &url);
+    let restore = pair.helix.run(&format!("backup restore {url} --topic t --config retention.ms=1"));
+    assert_has(restore.failure(), "stays read-only");
+    assert_eq!(lag(&pair.helix), 2);
 }

@@ -2,9 +2,10 @@
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
-use crate::support::node::{call, until};
+use crate::support::node::{call, connect, until};
 
 /// The least margin after a loss.
 const GAP: i64 = 1_000_000;
@@ -57,7 +58,7 @@ async fn one_replica_starts_again_empty_only_if_the_operator_names_its_topic() {
     cluster.mount(2, "blank");
     assert!(!recover(&cluster, 2, &["--force", "--all"], "name the topic with --topic").await);
     assert!(!recover(&cluster, 0, &force, "run this command on node 2").await);
-    assert!(recover(&cluster, 2, &force, "all its records are LOST").await);
+    assert!(recover(&cluster, 2, &force, "(continues at offset 1000000, after a gap)").await);
     let epoch = in_sync(&cluster, 0, "one", 1, 0).await;
     assert_eq!(write(&cluster, "one").await, GAP + 1);
 
@@ -149,4 +150,24 @@ async fn a_node_whose_kafka_port_responds_with_its_disk_is_not_given_up() {
     assert!(!has_succeeded && !said.contains("The cluster removes"), "{said}");
     cluster.mount(1, "blank");
     until("the other refusal", async || is_refused(&cluster, 2).await.then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_node_that_has_restarted_without_a_majority_is_not_given_up_and_serves_later() {
+    let mut cluster = Cluster::start(&[NODE; 3]).await;
+    cluster.nodes[0].client().await.create("three", &[0, 1, 2]).await;
+    assert_eq!(write(&cluster, "three").await, 1);
+    cluster.cut(&[[0, 1], [0, 2]]);
+    cluster.kill(2);
+    cluster.mount(1, "first");
+    let plan = async || cluster.nodes[0].run(&["cluster", "recover", "--lost", "1,2"]).await.1;
+    until("the refusal", async || plan().await.contains("node 1 is not lost: it responds").then_some(()))
+        .await;
+    let mut client = connect(&cluster.nodes[1].addresses[0]).await;
+    client.write_all(b"\0\0\0\x0b\0\x12\0\x03\0\0\0\x01\0\0\0").await.unwrap();
+    assert_eq!(client.read(&mut [0]).await.unwrap(), 0, "another client's ApiVersions ends the connection");
+
+    cluster.cut(&[]);
+    until("a ready node", async || cluster.nodes[1].is_ready().await?.then_some(())).await;
+    assert_eq!(write(&cluster, "three").await, 2);
 }

@@ -101,7 +101,7 @@ impl RecoverArgs {
             }
             match outcome? {
                 Outcome::Done if output.is_json() || !has_work => return Ok(()),
-                Outcome::Done => return Ok(output.text(&text::conclusion(&executed, recorded))?),
+                Outcome::Done => return Ok(output.text(&text::conclusion(&executed, recorded, gap))?),
                 Outcome::Outdated if output.is_json() => {}
                 Outcome::Outdated => {
                     output.text("\nThe facts have changed, and more would be lost. The new plan:\n\n")?;

@@ -9,7 +9,7 @@ use crate::commands::output::counted;
 use crate::commands::table::Table;
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
-use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, GroupPlan, Loss, Plan, Port, Progress, Step};
+use crate::ops::recovery_plan::{CORRUPT_ADVICE, Choice, Gap, GroupPlan, Loss, Plan, Port, Progress, Step};
 
 pub(super) const SLOW: &str = "the lost nodes leave once their replicas are copied, at the rate of \
     helix.move.bytes.per.second: see `helix-server node status`. If you interrupt this command, run it again later";
@@ -29,6 +29,9 @@ pub(super) fn of_plan(plan: &Plan, has_details: bool) -> String {
             counted(count, "partition")
         ),
     };
+    if plan.is_holding && plan.groups().next().is_none() {
+        text += "Retention and compaction still wait for `helix-server cluster release`.\n";
+    }
     if !plan.steps().is_empty() {
         text += "\nFirst, what loses nothing:\n";
         text.extend(plan.steps().iter().map(|step| format!("* {step}\n")));
@@ -95,7 +98,10 @@ fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     let metadata = plan.metadata.as_ref().filter(|it| it.loss != Loss::None).map(|_| {
         let retention = match plan.finishes_itself {
             true => "Retention and compaction then wait until you release them.",
-            false => "Below feature level 26, an earlier, shorter retention deletes untiered records at once.",
+            false => {
+                "This node knows of no feature level 26, with which retention waits for you. Without it, an earlier, \
+                 shorter retention deletes untiered records at once."
+            },
         };
         format!(
             "The latest changes of the metadata may be LOST: new topics, configurations, users and ACLs vanish, and \
@@ -105,6 +111,7 @@ fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     [
         metadata,
         plan.lacks_groups.then(|| "Some groups are unknown until their coordinators are back. Their offsets may then widen the gaps.".to_owned()),
+        of_unknown_ends(plan),
         of_older_metadata(plan),
         of_former_disks(plan),
         of_transactions(plan),
@@ -118,6 +125,19 @@ fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     ]
     .into_iter()
     .flatten()
+}
+
+/// Only the metadata tells how far a partition without a copy had got.
+fn of_unknown_ends(plan: &Plan) -> Option<String> {
+    let is_guessed = |it: &&GroupPlan| matches!(it.choice, Choice::Empty(_)) && it.continues_at.is_some();
+    let count = plan.partitions.iter().filter(is_guessed).count();
+    let may_be_old = plan.is_holding || plan.metadata.as_ref().is_some_and(|it| it.loss != Loss::None);
+    (count > 0 && may_be_old).then(|| {
+        format!(
+            "This metadata may not know how far {} without a copy had got. If readers were beyond CONTINUES_AT, add --gap.",
+            counted(count, "partition")
+        )
+    })
 }
 
 fn of_settings(values: &BTreeMap<String, String>, fate: &str) -> Option<String> {
@@ -265,7 +285,7 @@ pub(super) fn offline(progress: &Progress) -> String {
     }
 }
 
-pub(super) fn conclusion(executed: &[Plan], with_gaps: Vec<GroupPlan>) -> String {
+pub(super) fn conclusion(executed: &[Plan], with_gaps: Vec<GroupPlan>, gap: Gap) -> String {
     let mut text = "\nEvery partition has a leader.\n".to_owned();
     if !with_gaps.is_empty() {
         let table = summary::of(&Plan { partitions: with_gaps, ..Plan::default() });
@@ -275,19 +295,21 @@ pub(super) fn conclusion(executed: &[Plan], with_gaps: Vec<GroupPlan>) -> String
     if executed.iter().any(|plan| !plan.lost.is_empty()) {
         text += "The cluster now refuses the disks of the lost nodes. If one turns up, `helix-server export` reads its records.\n";
     }
-    let steps = Vec::from_iter(left_to_do(executed).map(|step| format!("* {step}\n")));
+    let steps = Vec::from_iter(left_to_do(executed, gap).map(|step| format!("* {step}\n")));
     text + if steps.is_empty() { "Nothing is left to do.\n" } else { "\nLeft to do:\n" } + &steps.concat()
 }
 
-fn left_to_do(executed: &[Plan]) -> impl Iterator<Item = &'static str> {
+fn left_to_do(executed: &[Plan], gap: Gap) -> impl Iterator<Item = &'static str> {
     let any = |holds: fn(&Plan) -> bool| executed.iter().any(holds);
     let finishes_itself = executed.last().is_some_and(|it| it.finishes_itself);
-    let repeats_offsets = any(|plan| {
+    let lacks_gaps = any(|plan| {
         let is_of_users =
             |it: &&GroupPlan| ![GROUPS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&&*it.topic);
         let mut partitions = plan.partitions.iter().filter(is_of_users);
         partitions.any(|it| matches!(it.loss, Loss::Unknown { .. }) && it.continues_at.is_none())
     });
+    // Otherwise only mirrors lack a gap.
+    let may_repeat = !finishes_itself || gap == Gap::Declined;
     let steps = [
         (
             any(|it| it.with_fewer_replicas > 0),
@@ -304,7 +326,11 @@ fn left_to_do(executed: &[Plan]) -> impl Iterator<Item = &'static str> {
         ),
         (any(|it| of_transactions(it).is_some()), "Restart the transactional producers that are fenced."),
         (
-            repeats_offsets,
+            lacks_gaps && !may_repeat,
+            "Run `helix-server mirror run`: mirrors get their lost records from their sources.",
+        ),
+        (
+            lacks_gaps && may_repeat,
             "Move back the groups that had read beyond a loss without a gap, or they skip new records: \
              `groups reset-offsets GROUP --topic TOPIC:PARTITION --to N --execute`.",
         ),
