@@ -55,7 +55,7 @@ impl<'a> Bounds<'a> {
         known.resize_with(listed.leaders.len().max(known.len()), Extent::default);
         for (partition, extent) in listed.partitions(name).zip(&mut known) {
             let on_record = listed.extent(partition.1);
-            extent.end = self.ends.of(&partition).map_or(0, |end| *end).max(on_record.end).max(extent.end);
+            extent.end = self.ends.of(&partition).map_or(extent.end, |end| *end).max(on_record.end);
             extent.losses = with_gaps(&on_record.losses);
         }
         known

@@ -20,7 +20,6 @@ use super::error::ClientError;
 use super::settings::{Login, Settings};
 use super::{login, tls};
 use crate::config::HostPort;
-use crate::ops::mirror_fields::Tags;
 use crate::security::http_connection::Stream;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 use crate::wire::{CLIENT_ID, share_request};
@@ -55,12 +54,20 @@ impl Connection {
     /// Connects, agrees on versions, and logs in.
     pub(crate) async fn open(address: &HostPort, settings: &Settings) -> Result<Self, ClientError> {
         let connecting = async {
-            let mut connection = Self::new(address, settings).await?;
-            connection.about = connection.api_versions(Tags::new()).await?;
-            if connection.about.error_code == ResponseError::BrokerNotAvailable.code() {
-                let reason = "the node waits for a majority of its cluster: see its /health/ready".to_owned();
-                return Err(ClientError::Connect { address: address.to_string(), reason });
-            }
+            let mut connection = Self {
+                address: address.to_string(),
+                stream: connect(address, settings).await?,
+                about: ApiVersionsResponse::default(),
+                next_correlation_id: 0,
+                renewal: None,
+                hint: match settings.tls {
+                    None => {
+                        "if this port uses TLS, set security.protocol=SSL or SASL_SSL in --command-config"
+                    }
+                    Some(_) => "is this the port of Kafka's protocol? If so, the broker's log has the reason",
+                },
+            };
+            connection.about = connection.api_versions().await?;
             connection.hint = match settings.login {
                 None => "if this port wants a login, set security.protocol and sasl.* in --command-config",
                 Some(_) => "the login was not accepted",
@@ -73,29 +80,6 @@ impl Connection {
         timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|_| {
             let reason = format!("no answer after {} seconds", CONNECT_TIMEOUT.as_secs());
             Err(ClientError::Connect { address: address.to_string(), reason })
-        })
-    }
-
-    /// Only asks for the versions, with these fields. It has no time limit for the connection.
-    pub(super) async fn greet(
-        address: &HostPort,
-        settings: &Settings,
-        tags: Tags,
-    ) -> Result<ApiVersionsResponse, ClientError> {
-        Self::new(address, settings).await?.api_versions(tags).await
-    }
-
-    async fn new(address: &HostPort, settings: &Settings) -> Result<Self, ClientError> {
-        Ok(Self {
-            address: address.to_string(),
-            stream: connect(address, settings).await?,
-            about: ApiVersionsResponse::default(),
-            next_correlation_id: 0,
-            renewal: None,
-            hint: match settings.tls {
-                None => "if this port uses TLS, set security.protocol=SSL or SASL_SSL in --command-config",
-                Some(_) => "is this the port of Kafka's protocol? If so, the broker's log has the reason",
-            },
         })
     }
 
@@ -128,11 +112,10 @@ impl Connection {
     }
 
     /// Asks for the versions that the broker serves. Brokers answer in version 0 if they don't know ours.
-    async fn api_versions(&mut self, tags: Tags) -> Result<ApiVersionsResponse, ClientError> {
+    async fn api_versions(&mut self) -> Result<ApiVersionsResponse, ClientError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
-            .with_unknown_tagged_fields(tags);
+            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let body = self.exchange(3, &request).await?;
         let is_unknown = body.starts_with(&ResponseError::UnsupportedVersion.code().to_be_bytes());
         if is_unknown {
@@ -238,7 +221,7 @@ impl Connection {
     }
 }
 
-async fn connect(address: &HostPort, settings: &Settings) -> Result<Box<dyn Stream>, ClientError> {
+pub(super) async fn connect(address: &HostPort, settings: &Settings) -> Result<Box<dyn Stream>, ClientError> {
     let failed = |reason: String| ClientError::Connect { address: address.to_string(), reason };
     let stream = TcpStream::connect((address.host.as_str(), address.port)).await.map_err(|error| {
         failed(match error.kind() {

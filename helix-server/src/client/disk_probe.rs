@@ -1,21 +1,47 @@
-//! Asks a Kafka port whether a certain disk of a cluster serves there.
+//! Asks a port of a node whether a certain disk of a cluster serves there.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use kafka_protocol::messages::{ApiVersionsResponse, MetadataRequest};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use hyper::Request;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
+use kafka_protocol::protocol::StrBytes;
 use rustls::ClientConfig;
+use tokio::time::timeout;
 
-use super::connection::Connection;
+use super::connection::{Connection, connect};
 use super::settings::Settings;
 use crate::config::HostPort;
-use crate::ops::recovery_plan::{DISK_TAG, Port};
+use crate::ops::recovery_plan::{DISK_PATH, DISK_TAG, Port, PortKind};
+use crate::security::http_connection::{Limits, send_once, text_body};
 use crate::security::tls;
 use crate::security::truststore::Truststore;
 
+/// The attempt in the wrong protocol may get no response, and must end before the command gives up.
+const HTTP_LIMITS: Limits =
+    Limits { patience: Duration::from_secs(2), max_bytes: 100, reads_any_body: false };
+
 /// `given` are the operator's settings, which may have the certificate or the login that the port asks for.
 pub(crate) async fn is_served(port: &Port, cluster_id: &str, given: Option<&Settings>) -> bool {
-    let own = port.has_tls.then(trusting_all).flatten();
-    let certified = given.and_then(|it| it.tls.clone()).filter(|_| port.has_tls);
+    match port.kind {
+        PortKind::Kafka => has_kafka(port, None, cluster_id, given).await,
+        PortKind::KafkaWithTls => has_kafka(port, trusting_all(), cluster_id, given).await,
+        PortKind::Http => {
+            let digests = join_all([None, trusting_all()].map(|tls| digest_over_http(port, tls))).await;
+            digests.into_iter().flatten().any(|it| it == port.disk_digest.as_bytes())
+        }
+    }
+}
+
+async fn has_kafka(
+    port: &Port,
+    own: Option<Arc<ClientConfig>>,
+    cluster_id: &str,
+    given: Option<&Settings>,
+) -> bool {
+    let certified = given.and_then(|it| it.tls.clone()).filter(|_| own.is_some());
     for tls in [own].into_iter().chain(certified.map(Some)) {
         let settings = Settings { bootstrap: Vec::new(), tls, login: None };
         let Some(response) = greet(port, &settings).await else { continue };
@@ -32,16 +58,32 @@ pub(crate) async fn is_served(port: &Port, cluster_id: &str, given: Option<&Sett
     false
 }
 
+async fn open(port: &Port, settings: &Settings) -> Option<Connection> {
+    Connection::open(&HostPort::new(&port.host, port.port), settings).await.ok()
+}
+
 async fn greet(port: &Port, settings: &Settings) -> Option<ApiVersionsResponse> {
-    let question = [(DISK_TAG, bytes::Bytes::new())].into();
-    Connection::greet(&HostPort::new(&port.host, port.port), settings, question).await.ok()
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str("helix-server"))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
+        .with_unknown_tagged_field(DISK_TAG, Bytes::new());
+    open(port, settings).await?.call(&request, 3..=3).await.ok()
 }
 
 async fn cluster_at(port: &Port, settings: &Settings) -> Option<String> {
     let request =
         MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false);
-    let mut connection = Connection::open(&HostPort::new(&port.host, port.port), settings).await.ok()?;
-    Some(connection.call(&request, 4..=9).await.ok()?.cluster_id?.to_string())
+    Some(open(port, settings).await?.call(&request, 4..=9).await.ok()?.cluster_id?.to_string())
+}
+
+async fn digest_over_http(port: &Port, tls: Option<Arc<ClientConfig>>) -> Option<Bytes> {
+    let address = HostPort::new(&port.host, port.port);
+    let request = Request::get(format!("http://{address}{DISK_PATH}")).body(text_body(String::new())).ok()?;
+    let exchange = async {
+        let stream = connect(&address, &Settings { bootstrap: Vec::new(), tls, login: None }).await.ok()?;
+        send_once(stream, request, HTTP_LIMITS).await.ok()
+    };
+    Some(timeout(HTTP_LIMITS.patience, exchange).await.ok()??.into_body())
 }
 
 /// The probe sends no secret, and a forged response can only stop a recovery.
@@ -55,7 +97,6 @@ fn trusting_all() -> Option<Arc<ClientConfig>> {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::MetadataResponse;
-    use kafka_protocol::protocol::StrBytes;
     use tokio::net::TcpListener;
 
     use super::*;
@@ -70,7 +111,7 @@ mod tests {
                 node: NodeId(2),
                 host: "127.0.0.1".to_owned(),
                 port: listener.local_addr().unwrap().port(),
-                has_tls: false,
+                kind: PortKind::Kafka,
                 disk_digest: "a disk".to_owned(),
             };
             tokio::spawn(serve(

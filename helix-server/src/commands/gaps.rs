@@ -11,7 +11,7 @@ use crate::mirror::lookups::{ByTime, Lookup, Reports};
 use crate::mirror::shared::now_ms;
 use crate::mirror::site::Site;
 use crate::mirror::sizes::Sizes;
-use crate::ops::losses::{Gaps, outside_gaps};
+use crate::ops::losses::{Gaps, in_gaps, outside_gaps};
 use crate::ops::mirror_fields::MAX_OFFSET;
 use crate::ops::recovery_plan::Gap;
 use crate::recovery::gap_rules::{Known, MAX_GAP, PERIODS_MS, Pace};
@@ -96,7 +96,8 @@ pub(super) async fn of_mirrors(
         let offsets = extent.losses.iter().map(|it| it.gap.end).chain([extent.end]).collect();
         // Only a mirror that has lost records itself may have been further than anybody has told it.
         let noted_end = if extent.losses.iter().any(|it| it.gap.is_empty()) { extent.end } else { 0 };
-        Ok(Known { from: end, offsets, noted_end, expected, ..Known::default() })
+        let in_gaps = in_gaps(&extent.losses, &(0..i64::MAX));
+        Ok(Known { from: end, offsets, noted_end, expected, in_gaps, ..Known::default() })
     };
     let all = names.iter().filter_map(|name| Some(((*name).clone(), of_topic(name)?)));
     all.map(|(name, partitions)| (name, partitions.iter().map(known).collect())).collect()

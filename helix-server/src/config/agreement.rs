@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::HostPort;
 use super::authorizer::AuthorizerMode;
 use super::classes::HAS_BANS;
 use super::cordons;
@@ -20,6 +21,9 @@ use super::value::{NOT_SET, WriteDurability};
 use crate::ids::NodeId;
 use crate::ordered::CollectOrdered;
 
+/// The name under which a node declares its `--http-listen`.
+const HTTP_ADDRESS: &str = "http-listen";
+
 type Values = BTreeMap<String, String>;
 /// Values by name, each with a node that had it.
 pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
@@ -28,7 +32,7 @@ pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(crate) values: Values,
-    /// The values that are never inherited, the node's log directories, and what its next start needs to
+    /// The values that are never inherited, the node's log directories and HTTP address, and what its next start needs to
     /// know.
     pub(crate) compared: Values,
     /// What it demands of clients. Releases compare these texts, so they never change.
@@ -92,7 +96,13 @@ impl Declared {
         compared.extend(cordons::declared(config).chain(lines::registered(config)));
         compared.extend([restricting::registered(&restricting::all(config))]);
         compared.extend(broker.connection_limits().shuts_out().then(|| (HAS_BANS.into(), true.to_string())));
+        compared.insert(HTTP_ADDRESS.to_owned(), config.http_listen.to_string());
         Self { values, compared, guards: Self::guards(config) }
+    }
+
+    /// `None` for a node of 0.4.0.
+    pub(crate) fn http_address(&self) -> Option<HostPort> {
+        self.compared.get(HTTP_ADDRESS)?.parse().ok()
     }
 
     fn guards(config: &ServerConfig) -> BTreeSet<String> {

@@ -64,8 +64,19 @@ impl ClusterImage {
         let (was_mirror, outcome) = (is_mirror(self), self.apply(change)?);
         if was_mirror && !is_mirror(self) {
             self.add_losses(topic_id, losses);
+            self.forget_source_ends(topic_id, losses);
         }
         Ok(outcome)
+    }
+
+    /// Without a gap, the partition uses those offsets for its own records.
+    fn forget_source_ends(&mut self, topic_id: Uuid, losses: &[Lost]) {
+        for (number, loss) in (0..).zip(losses) {
+            let Some(group) = self.group_of((topic_id, number)) else { continue };
+            if self.recoveries.reached(group) > loss.gap.end {
+                Arc::make_mut(&mut self.recoveries.reached).remove(&group);
+            }
+        }
     }
 
     /// A mirror's own losses have no gaps, and stay. A promoted one must keep the gap of its promotion.
@@ -229,6 +240,7 @@ mod tests {
         image.promote_after_loss(id, configure(id, &[(MIRROR, None)]), &[lost(95..500)]).unwrap();
         image.copy_extents(id, vec![(0, source)]);
         assert_eq!(losses(&image), [lost(5..5), lost(20..90), lost(95..500)]);
+        assert!(image.recoveries.reached.is_empty());
     }
 
     #[test]

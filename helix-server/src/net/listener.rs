@@ -23,7 +23,7 @@ use crate::security::listener::ListenerSecurity;
 use crate::watch;
 
 /// The pause after a failure to accept, for instance because all file descriptors are in use.
-pub(super) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 /// As in Kafka, a connection above the quota of its address is closed after this time, which slows down a
 /// client that reconnects at once.
@@ -71,7 +71,7 @@ pub(crate) struct Door {
 
 /// The next connection to any of the listeners. `last` is the listener that was served last; it comes last in
 /// turn, so that none can keep the others waiting.
-pub(super) async fn accept(
+async fn accept(
     doors: &[Door],
     last: &mut usize,
     env: &Env,

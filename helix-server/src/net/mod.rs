@@ -14,7 +14,6 @@ pub(crate) mod node_request;
 mod throttle;
 mod turn_away;
 mod unread;
-pub(crate) mod unregistered;
 pub(crate) mod user_request;
 mod waiting_room;
 mod writer;

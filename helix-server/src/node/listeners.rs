@@ -2,7 +2,7 @@
 //!
 //! The node binds the ports before anything else, so that a taken port fails the start. The Kafka port
 //! refuses connections until the node can serve them: a refused client tries the next address, but an
-//! accepted one waits for a response. Only a node that finds no majority opens it earlier, to name its disk.
+//! accepted one waits for a response.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,7 +19,6 @@ use crate::api::Services;
 use crate::config::{HostPort, ServerConfig};
 use crate::env::open_files;
 use crate::net::listener::{self, Door};
-use crate::net::unregistered;
 use crate::ops::admin_socket::{self, ADMIN_SOCKET, SocketFile};
 use crate::ops::http::{self, ClusterHandler, HttpState};
 use crate::ops::https::HttpListener;
@@ -75,16 +74,6 @@ pub trait Listeners: Send {
         Box::pin(async {})
     }
 
-    /// Names the node's disk on the Kafka ports, and serves no client, until the future is dropped. It ends
-    /// only if a port can't be opened.
-    fn name_disk<'a>(
-        &'a mut self,
-        _services: &'a Services,
-        _security: &'a Security,
-    ) -> BoxFuture<'a, ListenError> {
-        Box::pin(std::future::pending())
-    }
-
     /// Accepts Kafka clients from now on; the future serves them until `stop` is true.
     ///
     /// # Errors
@@ -100,8 +89,6 @@ pub trait Listeners: Send {
 /// TCP ports, bound when the node starts, and the data directory with the admin socket.
 pub(super) struct TcpListeners {
     kafka: Vec<BoundPort>,
-    /// The same ports once they listen.
-    doors: Vec<Door>,
     http: Option<TcpListener>,
     registry: Option<TcpListener>,
     origin_check: OriginCheck,
@@ -118,7 +105,6 @@ impl TcpListeners {
         }
         Ok(Self {
             kafka,
-            doors: Vec::new(),
             http: Some(listen_at(&mut config.http_listen, "--http-listen").await?),
             registry: match config.broker.registry_listen_mut() {
                 Some(address) => Some(listen_at(address, "--registry-listen").await?),
@@ -128,13 +114,6 @@ impl TcpListeners {
             data_dir: config.data_dir.clone(),
             cluster: None,
         })
-    }
-
-    fn open_doors(&mut self, security: &Security) -> Result<(), ListenError> {
-        for (port, security) in self.kafka.drain(..).zip(security.listeners()) {
-            self.doors.push(Door { listener: port.listen()?, security: Arc::clone(security) });
-        }
-        Ok(())
     }
 }
 
@@ -290,22 +269,11 @@ impl Listeners for TcpListeners {
         security: &Security,
         stop: watch::Receiver<bool>,
     ) -> Result<BoxFuture<'static, ()>, ListenError> {
-        self.open_doors(security)?;
-        Ok(Box::pin(listener::run(std::mem::take(&mut self.doors), services, stop)))
-    }
-
-    fn name_disk<'a>(
-        &'a mut self,
-        services: &'a Services,
-        security: &'a Security,
-    ) -> BoxFuture<'a, ListenError> {
-        Box::pin(async move {
-            if let Err(error) = self.open_doors(security) {
-                return error;
-            }
-            unregistered::run(&self.doors, &services.broker.disk_digest(), services.broker.env()).await;
-            std::future::pending().await
-        })
+        let mut doors = Vec::new();
+        for (port, security) in self.kafka.drain(..).zip(security.listeners()) {
+            doors.push(Door { listener: port.listen()?, security: Arc::clone(security) });
+        }
+        Ok(Box::pin(listener::run(doors, services, stop)))
     }
 }
 

@@ -398,11 +398,12 @@ fn serve_health(
         Readiness { warnings, ..serving() }
     });
     let can_stop = parts.can_stop.clone();
-    let recovery = parts.recovery.clone();
+    let (recovery, cluster_recovery) = (parts.recovery.clone(), parts.cluster_recovery.clone());
     let state = HttpState {
         metrics: Arc::clone(&parts.metrics),
         readiness,
         can_stop: Arc::new(move || Box::pin(can_stop.clone().check())),
+        disk_digest: Arc::new(move || cluster_recovery.disk_digest()),
         recovery: Arc::new(move |request| Box::pin(recovery.clone().answer(request))),
         denials: Arc::clone(&parts.denials),
         is_secured: parts.config.is_secured(),
@@ -456,25 +457,6 @@ async fn until_the_end(
     }
 }
 
-/// A node that restarts in a part of a cut network can't register, but may have records that the others lack.
-async fn name_disk_without_majority(
-    listeners: &mut dyn Listeners,
-    services: &Services,
-    security: &Security,
-) -> ListenError {
-    /// Longer than an election.
-    const PATIENCE: Duration = Duration::from_secs(5);
-    let broker = &services.broker;
-    loop {
-        tokio::time::sleep(PATIENCE).await;
-        if broker.live_leader(METADATA_GROUP).is_none()
-            && replacing_disk::is_known(broker.parts.cluster.own_disk(), broker)
-        {
-            return listeners.name_disk(services, security).await;
-        }
-    }
-}
-
 /// Starts the shards, serves clients until the node stops, and shuts everything down.
 async fn serve(
     parts: &Parts,
@@ -514,7 +496,6 @@ async fn serve(
                 registration.note_start(&services.broker).await;
                 Ok::<_, NodeError>(())
             } => registered?,
-            error = name_disk_without_majority(listeners, &services, &security) => return Err(error.into()),
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }

@@ -61,7 +61,7 @@ pub(super) fn advice(parts: &Parts, engine: &Engine, broker: &Broker) -> Option<
 }
 
 /// Whether the cluster has seen this disk before. A disk that comes back need not wait: it brings its data.
-pub(super) fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
+fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
     // A disk gets metadata only after it has registered. Its image may still be empty, without a checkpoint.
     let has_metadata =
         broker.dirs().primary().wal.bounds(METADATA_GROUP.to_wal()).is_some_and(|log| log.last_index.0 > 0);

@@ -25,6 +25,7 @@ use super::metrics::Metrics;
 use super::missing_acls::{LEFT_OUT_PATH, MISSING_ACLS_PATH};
 use super::origin_check::{OriginCheck, Refusal, is_from_command};
 use super::readiness::{Readiness, ReadinessCheck};
+use super::recovery_plan::DISK_PATH;
 use crate::ops::force_election::{RECOVER_PATH, RecoverRequest, RecoverResponse};
 use crate::ops::recovery_plan::CLUSTER_PATH;
 use crate::security::authorizer::DenialLog;
@@ -92,6 +93,8 @@ pub struct HttpState {
     pub readiness: Arc<ReadinessCheck>,
     /// For `/health/can-stop`: whether the cluster can do without this node.
     pub can_stop: Arc<StopCheck>,
+    /// For `/health/disk`; `None` until the node has found its cluster.
+    pub disk_digest: Arc<dyn Fn() -> Option<String> + Send + Sync>,
     /// For `/admin/recover`. An error is a text for the operator.
     pub recovery: Arc<RecoveryHandler>,
     /// For `/admin/acls/missing`.
@@ -129,6 +132,7 @@ impl HttpState {
             metrics,
             readiness: Arc::new(readiness),
             can_stop: Arc::new(|| Box::pin(async { Readiness::ready() })),
+            disk_digest: Arc::new(|| None),
             recovery: Arc::new(nothing),
             denials: Arc::default(),
             is_secured: false,
@@ -189,6 +193,7 @@ where
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
         .route("/health/can-stop", get(can_stop))
+        .route(DISK_PATH, get(disk))
         .merge(admin)
         .with_state(state)
         .merge(console);
@@ -234,6 +239,10 @@ async fn metrics(
         return refusal;
     }
     ([(header::CONTENT_TYPE, METRICS_TYPE)], state.metrics.scrape().await).into_response()
+}
+
+async fn disk(State(state): State<HttpState>) -> Result<String, StatusCode> {
+    (state.disk_digest)().ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 #[derive(Serialize)]

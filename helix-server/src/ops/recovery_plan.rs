@@ -17,6 +17,8 @@ pub(crate) const ADVICE_TAG: i32 = 0x4862;
 
 /// The field of ApiVersions for a [`disk_digest`].
 pub(crate) const DISK_TAG: i32 = 0x4871;
+/// The HTTP route for the same.
+pub(crate) const DISK_PATH: &str = "/health/disk";
 
 /// What to do about the partitions in [`Plan::corrupt`].
 pub(crate) const CORRUPT_ADVICE: &str =
@@ -71,15 +73,24 @@ impl Gap {
     }
 }
 
-/// A Kafka port of a node that is to be given up.
+/// A port of a node that is to be given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Port {
     pub(crate) node: NodeId,
     pub(crate) host: String,
     pub(crate) port: u16,
-    pub(crate) has_tls: bool,
+    pub(crate) kind: PortKind,
     /// That of the disk that the node had.
     pub(crate) disk_digest: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PortKind {
+    Kafka,
+    KafkaWithTls,
+    /// With or without TLS. It responds while the node waits for a majority, which a Kafka port doesn't.
+    Http,
 }
 
 /// Names a disk of a cluster to clients without a login. The ids themselves would let them pose as a node.

@@ -18,6 +18,8 @@ pub(crate) struct Known {
     pub(crate) noted_end: i64,
     /// What its last pace would have added; `None` if no replica has a record.
     pub(crate) expected: Option<i64>,
+    /// How many of its offsets are known to lie in earlier gaps. They say nothing of its size.
+    pub(crate) in_gaps: i64,
     /// The highest end among the other partitions of its topic.
     pub(crate) largest_sibling: i64,
 }
@@ -31,7 +33,7 @@ impl Known {
         let unnoted = if self.from < self.noted_end { self.noted_end / 2 } else { 0 };
         let margin = match self.expected {
             Some(count) => count.saturating_mul(PACE_FACTOR),
-            None => highest.max(self.largest_sibling.saturating_mul(2)),
+            None => (highest - self.in_gaps).max(self.largest_sibling.saturating_mul(2)),
         };
         highest + margin.max(unnoted).max(least_margin).clamp(LEAST_MARGIN, MAX_GAP)
     }
@@ -102,7 +104,7 @@ mod tests {
             offsets: offsets.to_vec(),
             expected,
             largest_sibling: 2_000_000,
-            noted_end: 0,
+            ..Known::default()
         };
         assert_eq!(known(&[7, 100], Some(10)).continues_at(0), 1_000_100);
         assert_eq!(known(&[100], Some(3_000_000)).continues_at(0), 12_000_100);
@@ -110,6 +112,7 @@ mod tests {
         assert_eq!(known(&[i64::MAX], Some(i64::MAX)).continues_at(0), 50 + MAX_GAP);
         assert_eq!(known(&[], None).continues_at(0), 4_000_050, "only its siblings tell of its size");
         assert_eq!(known(&[9_000_000], None).continues_at(0), 18_000_000);
+        assert_eq!(Known { in_gaps: 4_000_000, ..known(&[9_000_000], None) }.continues_at(0), 14_000_000);
         assert_eq!(Known { noted_end: 8_000_000, ..known(&[100], Some(10)) }.continues_at(0), 12_000_000);
     }
 }

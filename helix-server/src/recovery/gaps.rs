@@ -64,6 +64,7 @@ pub(crate) async fn add_to(plan: &mut Plan, sources: Sources<'_>, wanted: Gap) {
                 noted_end: image.recoveries().reached(it.group),
                 expected: gathered.expected.get(&it.group).copied(),
                 largest_sibling: largest.get(&it.topic).copied().unwrap_or(0),
+                ..Known::default()
             };
             it.continues_at = Some(known.continues_at(margin));
         }

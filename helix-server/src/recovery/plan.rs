@@ -1,6 +1,7 @@
 //! Collects the copies of all groups without a leader, and puts the decisions together.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,7 +20,7 @@ use crate::coordinator::node_call::Callee;
 use crate::durable::founded::FoundedCluster;
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::levels::Level;
-use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Port, disk_digest};
+use crate::ops::recovery_plan::{Choice, CopyState, GroupPlan, Loss, Plan, Port, PortKind, disk_digest};
 
 /// A node that only restarts is back sooner.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(5);
@@ -302,14 +303,30 @@ impl<'a> Cluster<'a> {
         let Some((registered, details)) = self.image.broker(node).zip(self.image.details(node)) else {
             return Vec::new();
         };
-        let ports = details.listeners.iter().map(|listener| Port {
+        let port = |host: &str, port, kind| Port {
             node,
-            host: listener.host.clone(),
-            port: listener.port,
-            has_tls: SecurityProtocol::named(&listener.protocol).is_some_and(SecurityProtocol::has_tls),
+            host: host.to_owned(),
+            port,
+            kind,
             disk_digest: disk_digest(broker.cluster_id(), registered.replica),
+        };
+        let kafka = details.listeners.iter().map(|listener| {
+            let has_tls = SecurityProtocol::named(&listener.protocol).is_some_and(SecurityProtocol::has_tls);
+            port(
+                &listener.host,
+                listener.port,
+                if has_tls { PortKind::KafkaWithTls } else { PortKind::Kafka },
+            )
         });
-        ports.collect()
+        let mut all = Vec::from_iter(kafka);
+        if let Some(http) = self.image.settings_of(node).and_then(|it| it.declared.http_address()) {
+            let is_wildcard = http.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+            let advertised =
+                details.listeners.iter().map(|it| &it.host).chain(details.peer.iter().map(|it| &it.0));
+            let hosts = if is_wildcard { advertised.collect() } else { BTreeSet::from([&http.host]) };
+            all.extend(hosts.into_iter().map(|host| port(host, http.port, PortKind::Http)));
+        }
+        all
     }
 
     /// The draining nodes without which a partition can't keep its number of replicas. Internal topics shrink

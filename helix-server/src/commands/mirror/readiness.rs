@@ -165,7 +165,7 @@ fn check_partition(line: &Line, allows_doubt: bool) -> Result<(), String> {
         (State::Blocked | State::Stopped, _) | (_, None) => Err(reason),
         (_, Some((source, end))) if end < source.end => Err(format!(
             "it is {} behind: stop its producers, and keep `mirror run` running",
-            counted(source.end - end, "offset")
+            counted(line.lag().unwrap_or(0).max(1), "offset")
         )),
         (_, Some((source, _))) if !line.has_begun || line.start < Some(source.start) => {
             Err("it is not up to date: keep `mirror run` running".to_owned())

@@ -48,6 +48,10 @@ impl ClusterRecovery {
             (self.services.set(Arc::downgrade(services)), services.recovery.force.set(Box::new(force)));
     }
 
+    pub(super) fn disk_digest(&self) -> Option<String> {
+        Some(self.services.get()?.upgrade()?.broker.disk_digest())
+    }
+
     pub(super) fn handler(&self) -> Arc<ClusterHandler> {
         let recovery = self.clone();
         Arc::new(move |request| Box::pin(recovery.clone().respond(request)))

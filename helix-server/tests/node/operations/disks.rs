@@ -2,10 +2,9 @@
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
-use crate::support::node::{call, connect, until};
+use crate::support::node::{call, until};
 
 /// The least margin after a loss.
 const GAP: i64 = 1_000_000;
@@ -153,7 +152,7 @@ async fn a_node_whose_kafka_port_responds_with_its_disk_is_not_given_up() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_restarted_without_a_majority_is_not_given_up_and_serves_later() {
+async fn a_node_that_has_restarted_without_a_majority_is_not_given_up() {
     let mut cluster = Cluster::start(&[NODE; 3]).await;
     cluster.nodes[0].client().await.create("three", &[0, 1, 2]).await;
     assert_eq!(write(&cluster, "three").await, 1);
@@ -163,11 +162,8 @@ async fn a_node_that_has_restarted_without_a_majority_is_not_given_up_and_serves
     let plan = async || cluster.nodes[0].run(&["cluster", "recover", "--lost", "1,2"]).await.1;
     until("the refusal", async || plan().await.contains("node 1 is not lost: it responds").then_some(()))
         .await;
-    let mut client = connect(&cluster.nodes[1].addresses[0]).await;
-    client.write_all(b"\0\0\0\x0b\0\x12\0\x03\0\0\0\x01\0\0\0").await.unwrap();
-    assert_eq!(client.read(&mut [0]).await.unwrap(), 0, "another client's ApiVersions ends the connection");
-
-    cluster.cut(&[]);
-    until("a ready node", async || cluster.nodes[1].is_ready().await?.then_some(())).await;
-    assert_eq!(write(&cluster, "three").await, 2);
+    assert!(
+        tokio::net::TcpStream::connect(&cluster.nodes[1].addresses[0]).await.is_err(),
+        "only HTTP responds"
+    );
 }
