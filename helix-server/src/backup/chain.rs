@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::mirror::facts::{Facts, Stored};
+use crate::ops::losses::{Extent, in_gaps};
 use crate::ops::mirror_fields::MirrorReport;
 
 pub(super) const FOLDER: &str = "chains";
@@ -107,6 +108,13 @@ impl Chain {
 
     pub(crate) fn offsets(&self) -> i64 {
         self.parts.iter().map(|part| part.end - part.start).sum()
+    }
+
+    /// The same without the gaps in these extents of its partitions.
+    pub(crate) fn offsets_without_gaps(&self, extents: &[Extent]) -> i64 {
+        let gaps =
+            self.parts.iter().zip(extents).map(|(part, it)| in_gaps(&it.losses, &(part.start..part.end)));
+        self.offsets() - gaps.sum::<i64>()
     }
 
     pub(crate) fn saved_ms(&self) -> Option<i64> {

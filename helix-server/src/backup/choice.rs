@@ -50,7 +50,7 @@ impl Manifest {
     }
 
     /// A chain that a loss has cut off has records where the cluster has a gap.
-    fn saved_extents(&self, topic: &Topic) -> Vec<Extent> {
+    pub(crate) fn saved_extents(&self, topic: &Topic) -> Vec<Extent> {
         let extent = |(index, part): (usize, &Part)| {
             let known = self.extents.get(&topic.id).and_then(|all| all.get(index));
             let passed = known.into_iter().flat_map(|it| &it.losses).filter(|it| it.gap.end <= part.end);

@@ -32,8 +32,8 @@ pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(crate) values: Values,
-    /// The values that are never inherited, the node's log directories and HTTP address, and what its next start needs to
-    /// know.
+    /// The values that are never inherited, the node's log directories and HTTP address, and what its next
+    /// start needs to know.
     pub(crate) compared: Values,
     /// What it demands of clients. Releases compare these texts, so they never change.
     pub(crate) guards: BTreeSet<String>,

@@ -125,8 +125,8 @@ impl GapPlan {
     }
 }
 
-/// Takes the offsets of the chosen topic in another round, and of a later one with its name. An earlier restore
-/// may have made that.
+/// Takes the offsets of the chosen topic in another round, and of a later one with its name. An earlier
+/// restore may have made that.
 fn raise(choice: &mut Choice, manifest: &Manifest) {
     let same = manifest.topics.get(&choice.saved_name).filter(|it| it.id == choice.topic.id);
     for topic in same.into_iter().chain(manifest.topics.get(&choice.name)).chain([&choice.topic]) {

@@ -21,7 +21,7 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
         table.row([
             name.as_str().into(),
             chain.parts.len().into(),
-            chain.offsets().into(),
+            chain.offsets_without_gaps(&manifest.saved_extents(topic)).into(),
             chain.bytes.into(),
             topic.offsets.len().into(),
             chain.saved_ms().map(time::format).into(),

@@ -419,12 +419,12 @@ fn attached(choice: &Choice, history: &[Attachment], is_dry_run: bool) -> Change
     }
 }
 
-fn change(Choice { name, topic, .. }: &Choice, verb: &str) -> Change {
+fn change(Choice { name, topic, extents, .. }: &Choice, verb: &str) -> Change {
     let time =
         topic.chain.saved_ms().map_or("in part".to_owned(), |ms| format!("as of {}", time::format(ms)));
     let text = format!(
         "{verb} {time}, with {} and {}",
-        counted(topic.chain.offsets(), "offset"),
+        counted(topic.chain.offsets_without_gaps(extents), "offset"),
         counted(topic.offsets.len(), "group")
     );
     Change { name: format!("topic {name}"), text }

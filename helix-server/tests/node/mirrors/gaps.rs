@@ -81,7 +81,8 @@ async fn a_mirror_leaves_the_gap_of_its_source_out_of_its_lags() {
 async fn a_restored_topic_leaves_the_gaps_of_its_backup_out_of_its_lags() {
     let (pair, (url, _folder)) = (with_a_gap().await, store());
     pair.source.run(&format!("backup run {url} --once")).ok();
-    pair.helix.run(&format!("backup restore {url} --topic t")).ok();
+    assert_eq!(pair.helix.run(&format!("backup list {url} --json")).json()["topics"][0]["offsets"], 3);
+    assert_has(pair.helix.run(&format!("backup restore {url} --topic t")).ok(), "with 3 offsets");
     pair.helix.run_with("produce t", "d").ok();
     assert_eq!(lag(&pair.helix), 3);
 }
