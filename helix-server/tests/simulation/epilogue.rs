@@ -6,6 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::{admin, keyed, mover, producer, reader};
+use crate::machine::Machine;
 use crate::network::Place;
 use crate::operator;
 use crate::witness::Path;
@@ -36,13 +37,31 @@ impl Epilogue {
 
     /// The cluster must be whole, and have at least three nodes.
     pub(crate) async fn run(self, world: &mut World) -> Result<(), String> {
+        // A record ages by the clock that has stamped it.
+        let clocks_off_ms = world.machines.iter().map(|it| it.clock_off_ms().unsigned_abs()).sum();
         let happen = async {
+            finish_restarts(world).await;
             match self {
                 Self::MistakenRecovery => mistaken_recovery(world).await.map(drop),
                 Self::OldSurvivor => old_survivor(world).await,
             }
         };
-        timeout(PATIENCE, happen).await.map_err(|_| format!("{self:?} does not end"))?
+        timeout(PATIENCE + Duration::from_millis(clocks_off_ms), happen)
+            .await
+            .map_err(|_| format!("{self:?} does not end"))?
+    }
+}
+
+/// A node that was asked to stop may still be waiting for its turn.
+async fn finish_restarts(world: &mut World) {
+    while world.machines.iter().any(Machine::is_stopping) {
+        for machine in &mut world.machines {
+            if machine.is_stopping() && machine.reap().await.is_some() {
+                machine.start();
+                sleep(OUTAGE).await;
+            }
+        }
+        sleep(PAUSE).await;
     }
 }
 

@@ -728,6 +728,10 @@ impl Machine {
         }
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.expects_end)
+    }
+
     /// Kills the process (`kill -9`). What it has written stays in the page cache.
     pub(crate) fn kill_process(&mut self) {
         self.end(Crash::Process);

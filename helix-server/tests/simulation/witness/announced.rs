@@ -108,7 +108,8 @@ impl Witness {
 impl Inner {
     /// Only a recovery may leave a gap.
     pub(super) fn note_entry(&mut self, group: GroupId, offsets: Range<u64>) {
-        if offsets.end - offsets.start >= LEAST_GAP && self.announced.losses.contains_key(&group) {
+        let is_recovered = self.announced.is_bypassed || self.announced.losses.contains_key(&group);
+        if offsets.end - offsets.start >= LEAST_GAP && is_recovered {
             self.seen.reach(Path::GapLeft);
             self.announced.gaps.entry(group).or_default().push(offsets);
         }
