@@ -102,8 +102,14 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
         }
         let admission = Admission::new(request.permits, request.hold_until);
         let timeout = timeout(&services.broker, &decoded);
-        let steered =
-            steered(&services.broker, &request.session, timeout, request.reading, &request.pace.line);
+        let steered = steered(
+            &services.broker,
+            &request.session,
+            request.received,
+            timeout,
+            request.reading,
+            &request.pace.line,
+        );
         let answer = append(services, request.session, decoded, version, admission, backlog, steered).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {

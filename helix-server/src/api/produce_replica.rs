@@ -44,10 +44,12 @@ pub(super) struct Steering {
     pub(super) line: Arc<Line>,
 }
 
-/// Begins the way of a request that has just been read, if its client names a rack.
+/// Begins the way of a request, if its client names a rack. While it waited for memory, its producer may have
+/// given it up, so its age counts from when it was `received`.
 pub(super) fn steered(
     broker: &Broker,
     session: &Session,
+    received: Instant,
     timeout: Duration,
     reading: watch::Receiver<()>,
     line: &Arc<Line>,
@@ -58,8 +60,9 @@ pub(super) fn steered(
         client.write(session.client_id.as_bytes());
         client.write(session.host.as_bytes());
         let route = Route { client: client.finish(), node: broker.node(), connection: session.connection };
-        let now = Instant::now();
-        let transit = Transit { route, since: now.checked_sub(UNREAD_TIME).unwrap_or(now), call: None };
+        let received = if planted("held-request-looks-new") { Instant::now() } else { received };
+        let transit =
+            Transit { route, since: received.checked_sub(UNREAD_TIME).unwrap_or(received), call: None };
         let request = Steered { transit, client: Some(WaitingClient { timeout, reading }) };
         Steering { request, line: Arc::clone(line) }
     })

@@ -35,6 +35,8 @@ pub(crate) struct Request {
     pub(crate) backlog: Option<Permit>,
     /// Until when a produce request may block the connection.
     pub(crate) hold_until: Instant,
+    /// When its first bytes were read. It may have waited for memory since.
+    pub(crate) received: Instant,
     /// How long the client has to wait before its next produce request, because of a quota.
     pub(crate) throttled: Duration,
     /// The sender is dropped when the connection stops reading requests, because the client is gone or the

@@ -418,6 +418,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             permits: admitted.permits,
             backlog,
             hold_until: admitted.hold_until,
+            received,
             throttled: charge_produced(self.broker(), &self.session, &self.throttle, served.key, frame_bytes),
             reading: self.reading.subscribe(),
             login_ends: self.authentication.ends(),

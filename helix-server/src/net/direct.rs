@@ -132,6 +132,7 @@ impl DirectClient {
             body,
             permits,
             hold_until: received,
+            received,
             reading: self.reading.subscribe(),
             login_ends: None,
             pace: Arc::default(),

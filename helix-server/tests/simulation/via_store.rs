@@ -46,7 +46,7 @@ impl ViaStore {
         let settings = Self {
             linger_ms: *[Some(1), Some(10), Some(10), Some(50), Self::DEFAULTS.linger_ms].choose(random)?,
             min_bytes: Some(*[1, 1, 300].choose(random)?),
-            pending_requests: random.random_bool(0.2).then_some(2),
+            pending_requests: random.random_bool(0.35).then_some(1 + seed % 2),
             pending_bytes: None,
         };
         random.random_bool(0.75).then_some((settings, racks))

@@ -266,6 +266,28 @@ fn a_late_request_in_the_socket_of_a_paused_follower_is_not_appended() {
     });
 }
 
+/// Another request has the follower's memory, while the producer goes on at the leader.
+#[test]
+fn a_late_request_that_has_waited_for_memory_is_not_appended() {
+    block_on(async {
+        let settings = ViaStore { linger_ms: Some(1), pending_requests: Some(1), ..ViaStore::DEFAULTS };
+        let (world, place) = cluster(settings).await;
+        let [follower, _] = followers(place);
+        let [other, node] = [(); 2].map(|()| connect_in_rack(&world, follower));
+        let leader = world.nodes.in_rack(RACKS.as_bytes()[follower].into()).connect(place).unwrap();
+        world.network.delay_calls(SETTLED);
+        let holder = send(&other, &numbered(0)).await;
+        sleep(MOMENT).await;
+        let late = send(&node, &plain(20)).await;
+        sleep(MOMENT).await;
+        ask(&leader, &plain(20)).await.expect("the leader takes it");
+        world.network.delay_calls(Duration::ZERO);
+        let newest = result(holder).await.expect("it is appended");
+        assert!(result(late).await.unwrap_err().is_retriable());
+        assert_eq!(reader::list_offset(&leader, &partition(), -1).await, Some(newest + 1));
+    });
+}
+
 #[test]
 fn a_late_batch_does_not_leave_the_queue_after_its_timeout_or_its_connection() {
     for closes in [false, true] {
