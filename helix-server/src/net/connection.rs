@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use helix_raft::planted;
 use kafka_protocol::messages::ApiKey;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -55,6 +56,8 @@ const BACKLOG_BYTES: usize = 1 << 20;
 /// How long the connection may stop reading before a produce body. Clients send heartbeats on the same
 /// connection.
 const MAX_HOLD: Duration = Duration::from_secs(5);
+/// No producer gives a request up and repeats it elsewhere in less time.
+const LONG_HOLD: Duration = Duration::from_millis(10);
 /// How long the connection may stop reading in the middle of another request.
 const MAX_OTHER_HOLD: Duration = Duration::from_secs(30);
 /// The timeout assumed for a produce request whose timeout has not arrived yet.
@@ -424,6 +427,9 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             login_ends: self.authentication.ends(),
             pace: Arc::clone(&self.pace),
         };
+        if served.key == ApiKey::Produce && received.elapsed() >= LONG_HOLD {
+            self.notice_end();
+        }
         self.broker().metrics().request_received(served.key, frame_bytes);
         let api = served.key;
         self.throttle.note(api);
@@ -453,6 +459,14 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
         &self.services.broker
+    }
+
+    /// Tells the requests so far if the client has closed the connection while nothing was read. A steered
+    /// producer may have gone on through another node.
+    fn notice_end(&mut self) {
+        if self.reader.reaches_end().now_or_never() == Some(true) && !planted("end-during-hold-is-unseen") {
+            self.reading = watch::Sender::new(());
+        }
     }
 
     /// Reads the client id from the buffered header of a request. It hardly ever changes.

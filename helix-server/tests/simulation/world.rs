@@ -30,6 +30,9 @@ use crate::witness::{Promises, Seen, Witness};
 
 /// The cluster must recover within this time after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// A few schedules write far more messages than this, and their readers and moves need longer.
+const USUAL_MESSAGES: u64 = 20_000;
+const TIME_PER_FURTHER_MESSAGE: Duration = Duration::from_millis(5);
 /// Time between two attempts of the operator after the last fault.
 const FORCE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -504,8 +507,9 @@ async fn settle(
     ledger: &Arc<Ledger>,
     clients: &mut Clients,
 ) -> Result<(), String> {
+    let for_copying = TIME_PER_FURTHER_MESSAGE * ledger.count().saturating_sub(USUAL_MESSAGES) as u32;
     let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
-    let mut doubt = world.clock_doubt();
+    let mut extra_time = world.clock_doubt() + for_copying;
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
@@ -544,8 +548,8 @@ async fn settle(
             Err(_) if Instant::now() >= deadline && is_whole.is_ok() && faults.kill_damaged(world) => {
                 deadline += RECOVERY_TIMEOUT;
             }
-            Err(_) if Instant::now() >= deadline && !doubt.is_zero() => {
-                deadline += std::mem::take(&mut doubt);
+            Err(_) if Instant::now() >= deadline && !extra_time.is_zero() => {
+                deadline += std::mem::take(&mut extra_time);
             }
             Err(reason) if Instant::now() >= deadline => {
                 return Err(format!("{RECOVERY_TIMEOUT:?} after all faults were healed: {reason}"));

@@ -288,6 +288,28 @@ fn a_late_request_that_has_waited_for_memory_is_not_appended() {
     });
 }
 
+/// Its node may be the leader by then, and know nothing of the producer's later batches. Without the store, the
+/// batch waits in no queue.
+#[test]
+fn a_late_request_whose_connection_has_ended_during_a_wait_for_memory_is_not_appended() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore { pending_requests: Some(1), ..EAGER }).await;
+        let [follower, _] = followers(place);
+        let [other, node] = [(); 2].map(|()| connect_in_rack(&world, follower));
+        trouble(&world, Trouble::Fails, None);
+        ask(&other, &numbered(0)).await.expect("it is appended");
+        world.network.delay_calls(SETTLED / 2);
+        let holder = send(&other, &numbered(1)).await;
+        sleep(MOMENT).await;
+        send(&node, &plain(20)).await.abort();
+        drop(node);
+        world.network.delay_calls(Duration::ZERO);
+        let newest = result(holder).await.expect("it is appended");
+        sleep(5 * SETTLED).await;
+        assert_eq!(reader::list_offset(&connect(&world, place), &partition(), -1).await, Some(newest + 1));
+    });
+}
+
 #[test]
 fn a_late_batch_does_not_leave_the_queue_after_its_timeout_or_its_connection() {
     for closes in [false, true] {
