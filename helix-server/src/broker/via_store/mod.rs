@@ -45,7 +45,7 @@ impl Broker {
         request_bytes: &mut Option<usize>,
     ) {
         let sharing = &self.tier().shared;
-        if !is_shared && !batch.is_forwarded && !sharing.has_waiting() {
+        if !is_shared && !batch.is_forwarded && !sharing.has_waiting() && !self.is_given_up(&batch.request) {
             return self.append(batch.request);
         }
         let (group, bytes) = (batch.request.group, batch.request.batch.tail().len());

@@ -310,6 +310,25 @@ fn a_late_request_whose_connection_has_ended_during_a_wait_for_memory_is_not_app
     });
 }
 
+/// The leader knows of no later batch, as if it had just taken over.
+#[test]
+fn a_late_request_whose_connection_has_ended_is_not_appended_to_an_ordinary_topic() {
+    block_on(async {
+        let (world, place) = cluster(ViaStore { pending_requests: Some(1), ..EAGER }).await;
+        switch(&world, "false").await;
+        let [other, node] = [(); 2].map(|()| connect_in_rack(&world, place));
+        followers(place).into_iter().for_each(|it| world.network.slow_down(place, it, 4 * MOMENT));
+        let holder = send(&other, &numbered(0)).await;
+        sleep(MOMENT).await;
+        send(&node, &plain(20)).await.abort();
+        drop(node);
+        let newest = result(holder).await.expect("it is appended");
+        world.network.heal();
+        sleep(5 * SETTLED).await;
+        assert_eq!(reader::list_offset(&other, &partition(), -1).await, Some(newest + 1));
+    });
+}
+
 #[test]
 fn a_late_batch_does_not_leave_the_queue_after_its_timeout_or_its_connection() {
     for closes in [false, true] {
