@@ -427,9 +427,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             login_ends: self.authentication.ends(),
             pace: Arc::clone(&self.pace),
         };
-        if served.key == ApiKey::Produce && received.elapsed() >= LONG_HOLD {
-            self.notice_end();
-        }
+        self.notice_end_during_hold(served.key, received);
         self.broker().metrics().request_received(served.key, frame_bytes);
         let api = served.key;
         self.throttle.note(api);
@@ -463,8 +461,12 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 
     /// Tells the requests so far if the client has closed the connection while nothing was read. A steered
     /// producer may have gone on through another node.
-    fn notice_end(&mut self) {
-        if self.reader.reaches_end().now_or_never() == Some(true) && !planted("end-during-hold-is-unseen") {
+    fn notice_end_during_hold(&mut self, api: ApiKey, received: Instant) {
+        let was_held = api == ApiKey::Produce && received.elapsed() >= LONG_HOLD;
+        if was_held
+            && self.reader.reaches_end().now_or_never() == Some(true)
+            && !planted("end-during-hold-is-unseen")
+        {
             self.reading = watch::Sender::new(());
         }
     }
