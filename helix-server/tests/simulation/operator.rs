@@ -136,8 +136,10 @@ impl Command {
     }
 
     async fn follow_plans(&mut self) -> Result<(), String> {
-        let until = Instant::now() + PATIENCE;
+        let begun = Instant::now();
         let mut plan = self.plan().await?;
+        // Closed nodes tell no offsets of groups, and the command waits for those as long as the operator would.
+        let until = begun + if plan["closed_nodes"] == json!([]) { PATIENCE } else { 2 * PATIENCE };
         while Instant::now() < until {
             let progress = self.socket.ask(json!({ "execute": { "plan": plan["id"] } })).await?;
             tracing::info!(%progress, "the operator executes the plan");

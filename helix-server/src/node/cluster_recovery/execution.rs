@@ -26,7 +26,7 @@ const FORCE_TIMEOUT: Duration = Duration::from_secs(12);
 const GROUPS_PER_NODE_AND_ROUND: usize = 2000;
 /// The longest that partitions wait for the offsets of their groups.
 const GROUPS_TIME: Duration = Duration::from_secs(20);
-const UNKNOWN_GROUPS: &str = "some coordinators are still offline, so gaps were chosen without their groups' offsets. \
+const UNKNOWN_GROUPS: &str = "some coordinators have not responded, so gaps were chosen without their groups' offsets. \
     Afterwards, move back any group that is beyond the end of a partition";
 const MAX_REFUSALS: usize = 5;
 
