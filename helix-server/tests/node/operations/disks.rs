@@ -154,6 +154,9 @@ async fn a_node_whose_kafka_port_responds_with_its_disk_is_not_given_up() {
 #[tokio::test]
 async fn a_node_that_has_restarted_without_a_majority_is_not_given_up() {
     let mut cluster = Cluster::start(&[NODE; 3]).await;
+    // A founder declares its HTTP address some time after it is ready, but a restarted node before.
+    cluster.mount(1, "first");
+    until("a ready node", async || cluster.nodes[1].is_ready().await?.then_some(())).await;
     cluster.nodes[0].client().await.create("three", &[0, 1, 2]).await;
     assert_eq!(write(&cluster, "three").await, 1);
     cluster.cut(&[[0, 1], [0, 2]]);
