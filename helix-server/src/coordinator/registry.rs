@@ -247,7 +247,9 @@ impl<M: StateMachine> Coordinators<M> {
         until: Instant,
         call: impl Fn(Reply<T>) -> M::Call,
     ) -> Vec<Option<T>> {
-        let handles = self.all_handles();
+        let mut handles = self.all_handles();
+        // A deposed coordinator may stay until the next change of any leader.
+        handles.retain(Handle::leads);
         let calls = handles.iter().map(|handle| tokio::time::timeout_at(until, handle.call(&call)));
         join_all(calls).await.into_iter().map(|response| response.ok()?.ok()).collect()
     }
@@ -387,11 +389,14 @@ impl<C> Handle<C> {
         response.await.map_err(|_| CoordinatorError::NotCoordinator)
     }
 
+    fn leads(&self) -> bool {
+        self.view.leadership() == Leadership { epoch: self.epoch, serving: true }
+    }
+
     fn check(&self) -> Result<(), CoordinatorError> {
-        let leads = self.view.leadership() == Leadership { epoch: self.epoch, serving: true };
         // Without contact to a majority, another node may already lead and have newer state. The same holds
         // if leadership has ended but this handle has not been removed yet.
-        if !leads || !self.view.quorum_contact() {
+        if !self.leads() || !self.view.quorum_contact() {
             return Err(CoordinatorError::NotCoordinator);
         }
         match *self.stage.read() {
