@@ -138,7 +138,8 @@ impl Command {
     async fn follow_plans(&mut self) -> Result<(), String> {
         let begun = Instant::now();
         let mut plan = self.plan().await?;
-        // Closed nodes tell no offsets of groups, and the command waits for those as long as the operator would.
+        // Closed nodes tell no offsets of groups. The command waits for those as long as the operator
+        // usually would.
         let until = begun + if plan["closed_nodes"] == json!([]) { PATIENCE } else { 2 * PATIENCE };
         while Instant::now() < until {
             let progress = self.socket.ask(json!({ "execute": { "plan": plan["id"] } })).await?;
