@@ -1,6 +1,9 @@
 //! The encoding of small values on disk and between nodes whose format changes over releases: a version byte,
 //! then postcard. The hot path has its own encodings.
 
+use std::convert::Infallible;
+
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -8,6 +11,9 @@ use crate::levels::Level;
 
 /// The version of formats that have never changed.
 const FORMAT_VERSION: u8 = 1;
+
+/// Why postcard cannot decode a slice.
+pub type PostcardError = DeserializerError<UnexpectedEnd, Infallible>;
 
 /// A value cannot be decoded.
 #[derive(Debug, Error)]
@@ -24,14 +30,22 @@ pub enum VersionedError {
     #[error("it needs level {0} of helix.version, which this release does not support: upgrade this node")]
     Level(Level),
     /// The bytes do not form a value.
-    #[error("the value is damaged: {0}")]
-    Damaged(#[from] postcard::Error),
+    #[error("the value is damaged: {}", damage(.0))]
+    Damaged(#[from] PostcardError),
     /// The bytes can be decoded, but no encoder writes such a value.
     #[error("the value contradicts itself, so it is damaged although it can be decoded")]
     Contradiction,
     /// No bytes at all.
     #[error("the value is empty")]
     Empty,
+}
+
+/// Postcard's own messages are only the names of its variants.
+fn damage(error: &PostcardError) -> &'static str {
+    match error {
+        DeserializerError::Decode(DecodeError::Pop(_)) => "it ends too early",
+        _ => "a field has an impossible value",
+    }
 }
 
 /// Encodes a value with version 1.
@@ -41,8 +55,9 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Encodes a value with the given version.
 pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    let out = vec![version];
-    postcard::to_extend(value, out).expect("plain owned data always serialises into a growing buffer")
+    let mut out = vec![version];
+    postcard::to_extend(value, &mut out).expect("plain owned data always serialises into a growing buffer");
+    out
 }
 
 /// Decodes a value written by [`encode`].

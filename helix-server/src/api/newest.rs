@@ -35,7 +35,7 @@ pub(super) trait NewestRequest: Sized {
 /// The response to a [`NewestRequest`].
 pub(super) trait NewestResponse: Encodable + Message {
     /// The last version that the crate encodes.
-    const LAST_BY_CRATE: i16 = Self::VERSIONS.max;
+    const LAST_BY_CRATE: i16 = Self::VERSIONS.max - 1;
 
     /// Writes the newest version. By default, it is the same as the one before.
     fn write(self, out: &mut Writer, _: &Context) -> Result<(), String> {
@@ -80,7 +80,7 @@ pub(super) fn encode<R: NewestResponse>(reply: Reply, response: R, context: &Con
 }
 
 fn is_newest<Q: Message>(version: i16) -> bool {
-    version > Q::VERSIONS.max
+    version == Q::VERSIONS.max
 }
 
 fn by_crate<Q: Decodable + Message>(body: &mut Bytes, version: i16) -> Result<Q, String> {
@@ -145,7 +145,7 @@ impl NewestResponse for ApiVersionsResponse {}
 impl NewestResponse for ListOffsetsResponse {}
 
 impl NewestResponse for OffsetCommitResponse {
-    const LAST_BY_CRATE: i16 = OffsetCommitRequest::VERSIONS.max;
+    const LAST_BY_CRATE: i16 = OffsetCommitRequest::VERSIONS.max - 1;
 
     fn write(self, out: &mut Writer, context: &Context) -> Result<(), String> {
         let topics = self.topics.iter().map(|topic| {
@@ -167,7 +167,7 @@ impl NewestResponse for TxnOffsetCommitResponse {
 }
 
 impl NewestResponse for OffsetFetchResponse {
-    const LAST_BY_CRATE: i16 = OffsetFetchRequest::VERSIONS.max;
+    const LAST_BY_CRATE: i16 = OffsetFetchRequest::VERSIONS.max - 1;
 
     fn write(self, out: &mut Writer, context: &Context) -> Result<(), String> {
         let image = context.image();

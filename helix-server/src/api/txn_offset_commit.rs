@@ -109,7 +109,7 @@ async fn commit(
     let permission = Permission { producer, number, starts_at_zero: false };
     let call = CommitOffsets {
         group: request.group_id.to_string(),
-        generation: request.generation_id,
+        generation: request.generation_id_or_member_epoch,
         member: request.member_id.to_string(),
         instance: request.group_instance_id.as_ref().map(ToString::to_string),
         retention_ms: None,

@@ -41,7 +41,7 @@ fn text(letter: char) -> String {
 }
 
 fn bytes(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).unwrap()
+    postcard::to_vec(value).unwrap()
 }
 
 /// Checks both directions.

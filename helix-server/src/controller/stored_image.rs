@@ -222,7 +222,7 @@ impl ClusterImage {
 
     fn encode_part(&self, part: Part) -> Vec<u8> {
         fn bytes<T: Serialize>(value: &T) -> Vec<u8> {
-            postcard::to_stdvec(value).expect("plain owned data always serialises into a growing buffer")
+            postcard::to_vec(value).expect("plain owned data always serialises into a growing buffer")
         }
         match part {
             Part::Ids => {

@@ -305,7 +305,7 @@ mod tests {
         let topics = many(500);
         let map: BTreeMap<Uuid, Arc<TopicImage>> =
             topics.iter().map(|topic| (topic.topic_id, Arc::clone(topic))).collect();
-        assert!(postcard::to_stdvec(&topics).unwrap() == postcard::to_stdvec(&map).unwrap());
+        assert!(postcard::to_vec(&topics).unwrap() == postcard::to_vec(&map).unwrap());
         assert!(Topics::from_stored(map) == Some(topics));
     }
 }

@@ -8,6 +8,7 @@ use super::directories::Directories;
 use super::founded::Founding;
 use crate::durable::suspect::Recovering;
 use crate::ids::{Incarnation, NodeId, ReplicaId};
+use crate::versioned::PostcardError;
 
 /// When a write counts as stored: `--write-durability`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,11 +109,10 @@ impl NodeState {
 
     pub(super) fn encode_with(&self, directories: &Directories) -> Vec<u8> {
         let addition = Addition { file_system: self.file_system, disk_failed: self.disk_failed };
-        let body =
-            postcard::to_stdvec(&(self, addition, SecondAddition { mark: self.mark }, KEEPS_INVENTORY));
+        let fields = (self, addition, SecondAddition { mark: self.mark }, KEEPS_INVENTORY);
         let (version, body) = match directories.is_single() {
-            true => (SINGLE_DIRECTORY_VERSION, body),
-            false => (VERSION, body.and_then(|body| postcard::to_extend(directories, body))),
+            true => (SINGLE_DIRECTORY_VERSION, postcard::to_vec(&fields)),
+            false => (VERSION, postcard::to_vec(&(fields, directories))),
         };
         let body = body.expect("numbers, texts and lists always encode");
         let length = u32::try_from(body.len()).expect("a list of groups fits into 4 GiB");
@@ -172,7 +172,7 @@ pub(super) fn keeps_inventory(bytes: &[u8]) -> bool {
 }
 
 /// Decodes fields that an earlier release has not written.
-fn addition<'a, T: Default + Deserialize<'a>>(rest: &'a [u8]) -> Result<(T, &'a [u8]), postcard::Error> {
+fn addition<'a, T: Default + Deserialize<'a>>(rest: &'a [u8]) -> Result<(T, &'a [u8]), PostcardError> {
     if rest.is_empty() { Ok((T::default(), rest)) } else { postcard::take_from_bytes(rest) }
 }
 
@@ -264,7 +264,7 @@ pub(super) mod tests {
         let read: NodeState = postcard::from_bytes(&state.encode()[HEADER_BYTES..]).unwrap();
         (state.file_system, state.disk_failed, state.mark) = (None, false, 0);
         assert_eq!(read, state);
-        let body = postcard::to_stdvec(&state).unwrap();
+        let body = postcard::to_vec(&state).unwrap();
         let length = body.len() as u32;
         let header = [1, length, checksum(1, length, &body)].map(u32::to_le_bytes).concat();
         assert_eq!(NodeState::decode(&[&MAGIC[..], &header, &body].concat()), Ok(state));

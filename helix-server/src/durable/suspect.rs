@@ -150,7 +150,7 @@ impl Recovering {
     /// The content of a file, with a checksum.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let body = postcard::to_stdvec(self).expect("lists of numbers always encode");
+        let body = postcard::to_vec(self).expect("lists of numbers always encode");
         [&crc32c::crc32c(&body).to_le_bytes()[..], &body].concat()
     }
 

@@ -125,7 +125,7 @@ pub struct UnknownControl;
 /// # Errors
 /// If the frame would exceed 4 GiB.
 pub fn encode(message: &ControlMessage) -> Result<Bytes, FrameError> {
-    let meta = postcard::to_stdvec(message).expect("messages of numbers, lists and enums always encode");
+    let meta = postcard::to_vec(message).expect("messages of numbers, lists and enums always encode");
     frame::encode(FrameKind::Control, &meta)
 }
 
@@ -219,7 +219,7 @@ mod tests {
             (ControlMessage::Nodes(vec![(NodeId(1), "a".to_owned())]), &[12, 1, 2, 1, b'a']),
         ];
         for (message, bytes) in pinned {
-            assert_eq!(postcard::to_stdvec(&message).unwrap(), bytes, "{message:?}");
+            assert_eq!(postcard::to_vec(&message).unwrap(), bytes, "{message:?}");
         }
     }
 

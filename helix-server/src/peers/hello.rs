@@ -568,7 +568,7 @@ pub fn decode_answer(meta: &[u8]) -> Result<HelloResponse, HelloError> {
 }
 
 fn to_bytes<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("numbers, short texts and enums always encode")
+    postcard::to_vec(value).expect("numbers, short texts and enums always encode")
 }
 
 fn encode<T: Serialize>(format: HelloFormat, value: &T) -> BytesMut {

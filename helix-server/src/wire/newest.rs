@@ -104,7 +104,7 @@ pub(crate) fn txn_offset_commit(body: &mut Bytes) -> Decoded<TxnOffsetCommitRequ
         .with_group_id(text(body)?.into())
         .with_producer_id(body.try_get_i64().map_err(short)?.into())
         .with_producer_epoch(body.try_get_i16().map_err(short)?)
-        .with_generation_id(int32(body)?)
+        .with_generation_id_or_member_epoch(int32(body)?)
         .with_member_id(text(body)?)
         .with_group_instance_id(optional_text(body)?)
         .with_topics(array(body, topic)?)

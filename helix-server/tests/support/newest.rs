@@ -12,6 +12,7 @@ pub(crate) const ID_SIZED: &str = "topic-with-id-0";
 pub(crate) fn last_known(key: ApiKey) -> i16 {
     match key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
+        ApiKey::TxnOffsetCommit => 5,
         _ => key.valid_versions().max,
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn expanding(keys: &[&str], timestamp_ms: i64, value_mib: usize, head
 }
 
 fn varint(value: usize) -> Vec<u8> {
-    postcard::to_stdvec(&(value as i64)).unwrap()
+    postcard::to_vec(&(value as i64)).unwrap()
 }
 
 fn with_zstd(batch: &[u8], frames: &[u8]) -> Bytes {

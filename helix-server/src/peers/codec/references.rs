@@ -36,7 +36,7 @@ pub(crate) fn encode(
     super::encode(append, meta, &mut whole);
     assert_eq!(meta[kind_position], APPEND, "only appends have gaps");
     meta[kind_position] = REFERRING_APPEND;
-    let list = postcard::to_stdvec(gaps).expect("numbers always encode");
+    let list = postcard::to_vec(gaps).expect("numbers always encode");
     meta.put_slice(&list);
     meta.put_u32_le(list.len() as u32);
     leave_out(whole, gaps, payloads);
@@ -190,8 +190,7 @@ mod tests {
     fn gaps_that_overlap_or_lie_beyond_the_end_are_refused() {
         let decode = |positions: [usize; 2]| {
             let reference = Reference { object: ObjectId([7; 16]), position: 0, length: 10 };
-            let list =
-                postcard::to_stdvec(&positions.map(|position| Gap { position, reference })[..]).unwrap();
+            let list = postcard::to_vec(&positions.map(|position| Gap { position, reference })[..]).unwrap();
             let meta = [&[0; 60], &list[..], &(list.len() as u32).to_le_bytes()].concat();
             Incomplete::decode(&meta, Bytes::from_static(b"12345"), 100).map(|it| it.whole_bytes)
         };

@@ -62,7 +62,7 @@ pub struct UserRequest {
 /// If the frame would exceed 4 GiB.
 pub fn encode(message: &UserCallMessage) -> Result<Bytes, FrameError> {
     let UserCallMessage { id, part, body } = message;
-    let meta = postcard::to_stdvec(&(part, id, crc32fast::hash(body)))
+    let meta = postcard::to_vec(&(part, id, crc32fast::hash(body)))
         .expect("messages of numbers and texts always encode");
     let mut frame = BytesMut::with_capacity(FRAME_HEADER_BYTES + meta.len() + body.len());
     frame.put_bytes(0, FRAME_HEADER_BYTES);

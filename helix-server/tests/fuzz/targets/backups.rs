@@ -6,7 +6,7 @@ use crate::target::Target;
 pub(crate) const TARGET: Target = Target { name: "backups", run: helix_server::read_backup, seeds };
 
 fn seeds() -> Vec<Vec<u8>> {
-    let index = postcard::to_stdvec(&vec![(0_u32, 0..1_i64, 1_u32, crc32fast::hash(b"a"))]).unwrap();
+    let index = postcard::to_vec(&vec![(0_u32, 0..1_i64, 1_u32, crc32fast::hash(b"a"))]).unwrap();
     let names = ["manifests/000000000001", "chains/1-00000000000000ff"].map(Vec::from);
     examples()
         .into_iter()

@@ -18,7 +18,7 @@ fn run(input: &[u8]) {
 }
 
 fn seeds() -> Vec<Vec<u8>> {
-    let header = postcard::to_stdvec(&(0_i64, None::<()>, 0_i64, vec![7_u8], 1_i64)).unwrap();
+    let header = postcard::to_vec(&(0_i64, None::<()>, 0_i64, vec![7_u8], 1_i64)).unwrap();
     let forms = |batch: bytes::Bytes| {
         [
             [at(0, &batch), at(9, &batch)].concat(),

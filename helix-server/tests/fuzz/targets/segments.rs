@@ -6,5 +6,5 @@ pub(crate) const TARGET: Target = Target { name: "segments", run: helix_server::
 
 fn seeds() -> Vec<Vec<u8>> {
     let pages = vec![(5_i64, 0_i64, 0..1_u64, crc32fast::hash(b"a")), (9, 0, 1..3, 0)];
-    vec![postcard::to_stdvec(&(9_i64, 3_u64, pages, b'a')).unwrap(), vec![1; 40]]
+    vec![postcard::to_vec(&(9_i64, 3_u64, pages, b'a')).unwrap(), vec![1; 40]]
 }

@@ -146,7 +146,9 @@ responses! {
     ];
     DeleteGroupsRequest, delete_groups_response: [
         int32("throttle_time_ms"),
-        many!("results", DeletableGroupResult, [text("group_id"), int16("error_code")]),
+        many!("results", DeletableGroupResult, [
+            text("group_id"), int16("error_code"), text("error_message").nullable().since(3),
+        ]),
     ];
     DeleteRecordsRequest, delete_records_response: [
         int32("throttle_time_ms"),
@@ -227,7 +229,7 @@ responses! {
                     boolean("is_future_key"),
                 ]),
             ]),
-            int64("total_bytes").since(4), int64("usable_bytes").since(4),
+            int64("total_bytes").since(4), int64("usable_bytes").since(4), boolean("is_cordoned").since(5),
         ]),
     ];
     DescribeProducersRequest, describe_producers_response: [
@@ -551,7 +553,7 @@ responses! {
                 topic("topic_name"), uuid("topic_id"),
                 many!("partitions", DescribeShareGroupOffsetsResponsePartition, [
                     int32("partition_index"), int64("start_offset"), int32("leader_epoch"),
-                    int16("error_code"), text("error_message").nullable(),
+                    int64("lag").since(1), int16("error_code"), text("error_message").nullable(),
                 ]),
             ]),
             int16("error_code"), text("error_message").nullable(),

@@ -47,7 +47,9 @@ pub(super) fn txn_offset_commit(version: i16, times: &Timestamps) -> Vec<Case> {
         scenes.add("unknown group", |producer| {
             let send = |what, change| changed(producer, what, change);
             let steps = [
-                send("a generation", |request| request.with_generation_id(3).with_member_id(text("unknown"))),
+                send("a generation", |request| {
+                    request.with_generation_id_or_member_epoch(3).with_member_id(text("unknown"))
+                }),
                 send("a member", |request| request.with_member_id(text("unknown"))),
             ];
             then(ready(producer), steps)
@@ -115,14 +117,16 @@ fn as_member(producer: &Transactor) -> Vec<Case> {
         let (member, generation) = (member.clone(), generation.clone());
         producer.send_offsets(what, &[("orders", &[0])], 3, move |request, vars| {
             Ok(change(
-                request.with_member_id(vars.text(&member)?).with_generation_id(vars.number(&generation)?),
+                request
+                    .with_member_id(vars.text(&member)?)
+                    .with_generation_id_or_member_epoch(vars.number(&generation)?),
             ))
         })
     };
     let steps = [
         by("by the member", |request| request),
-        by("wrong generation", |request| request.with_generation_id(9)),
-        by("no generation", |request| request.with_generation_id(-1)),
+        by("wrong generation", |request| request.with_generation_id_or_member_epoch(9)),
+        by("no generation", |request| request.with_generation_id_or_member_epoch(-1)),
         by("unknown member", |request| request.with_member_id(text("unknown"))),
         by("no member", |request| request.with_member_id(text(""))),
         by("unknown instance", |request| request.with_group_instance_id(Some(text("two")))),
@@ -140,7 +144,9 @@ fn in_consumer_group(producer: &Transactor, version: i16) -> Vec<Case> {
     let by = |what, id: &'static str, shift: i32, partition: i32| {
         let first = of.member("first");
         producer.send_offsets(what, &[("orders", &[partition])], 3, move |request, vars| {
-            Ok(request.with_member_id(text(id)).with_generation_id(first.epoch(vars)? + shift))
+            Ok(request
+                .with_member_id(text(id))
+                .with_generation_id_or_member_epoch(first.epoch(vars)? + shift))
         })
     };
     if version >= MEMBER_FROM {
