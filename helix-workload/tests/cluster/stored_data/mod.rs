@@ -1,4 +1,5 @@
-//! Opens data from every earlier version, reads it completely, writes more, and opens it again.
+//! Opens data from every earlier version, raises it to the newest level, reads it completely, writes more, and
+//! opens it again.
 //!
 //! `tests/stored_data/VERSION-NODES.tar.gz` contains the data directories of a cluster with that format
 //! version. To create archives for a new version, set `HELIX_KEEP_STORED=VERSION`: the test of the current
@@ -28,9 +29,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use helix_workload::cluster::Cluster;
+use helix_workload::cluster::{Cluster, DEADLINE};
 use helix_workload::metrics::Samples;
 use helix_workload::progress::line;
+use helix_workload::wait;
 
 use crate::support::{OrPanic, await_newest_level, prepare_cluster, start_cluster};
 
@@ -70,6 +72,7 @@ fn open(stored: &str) {
     run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
     cluster.start_all().or_panic();
     line(&format!("opened {name}"));
+    raise_to_newest_level(&cluster);
     contents::check(&cluster, 1);
     contents::check_users(&cluster, version);
     contents::check_quotas(&cluster, version);
@@ -120,6 +123,22 @@ fn open(stored: &str) {
     if version >= ranged::FROM {
         ranged::check(&mut cluster);
     }
+}
+
+fn raise_to_newest_level(cluster: &Cluster) {
+    let raised = wait::until("all nodes to support the newest level", DEADLINE, || {
+        let output = Command::new(cluster.binary())
+            .args(["cluster", "raise-level", "--yes", "--bootstrap", &cluster.bootstrap()])
+            .output()
+            .or_panic();
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+        }
+    });
+    raised.or_panic();
+    await_newest_level(cluster);
 }
 
 #[test]
