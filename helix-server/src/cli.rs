@@ -488,7 +488,7 @@ impl RunArgs {
         ];
         for (flag, property, value) in [
             ("remote-store", tiering::STORE, self.remote_store),
-            ("registry-listen", REGISTRY_LISTEN.name, self.registry_listen),
+            ("registry-listen", REGISTRY_LISTEN, self.registry_listen),
         ] {
             if let Some(value) = value {
                 gathered.add(Ok(Given { name: property.to_owned(), ..Given::by_flag(flag, value) }));

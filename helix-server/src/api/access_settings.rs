@@ -61,7 +61,7 @@ pub(super) fn guard_bans(context: &Context, command: MetadataCommand) -> Result<
     };
     // Below level 10, the metadata doesn't know what a node was started with.
     let was_started_with_ban = matches!(command, MetadataCommand::AlterConfigs(_))
-        && context.broker().live_config().started().broker.connection_limits().shuts_out();
+        && context.broker().live_config().started().broker.bans_addresses();
     if was_started_with_ban || rights.image.touches_bans(&command) {
         return demand_alter(&rights, NEEDS_ALTER).map(|()| Command::Earlier(command));
     }

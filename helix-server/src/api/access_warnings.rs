@@ -24,7 +24,7 @@ const MAX_NAMED: usize = 5;
 pub(crate) fn here(Services { broker, users, .. }: &Services) -> NodeAccess {
     let (config, started) = (broker.config(), broker.live_config().started());
     let is_secured = started.listeners.iter().any(|it| it.protocol.has_login() || it.protocol.has_tls());
-    let given = config.connection_limits();
+    let waiting = config.differing_connection_limits(broker.connection_limits(&config));
     NodeAccess {
         users: digest(&SHA256, &versioned::encode(&Vec::from_iter(users.users().salts_in_file())))
             .as_ref()
@@ -32,11 +32,7 @@ pub(crate) fn here(Services { broker, users, .. }: &Services) -> NodeAccess {
         has_open_peer_port: is_secured
             && started.peer_listen.is_some()
             && config.peer_security != PeerSecurity::Tls,
-        waiting: given
-            .unusual()
-            .filter(|_| broker.connection_limits(&config) != given)
-            .map(str::to_owned)
-            .collect(),
+        waiting: waiting.into_iter().map(str::to_owned).collect(),
     }
 }
 

@@ -64,7 +64,7 @@ fn check_dead_letters(context: &Context, change: &GroupConfigChange) -> Result<(
     let writes_more = after.dead_letter_topic != before.dead_letter_topic
         || (after.copies_records && !before.copies_records);
     let Some(name) = after.dead_letter_topic.filter(|_| writes_more) else { return Ok(()) };
-    let prefix = config.dead_letter_prefix();
+    let prefix = config.dead_letter_prefix.0.as_str();
     if !name.starts_with(prefix) || names::check(&name).is_err() {
         return Err(ApiError::new(
             ResponseError::InvalidConfig,

@@ -33,11 +33,10 @@ pub(super) async fn check_settings(context: &Context, command: &MetadataCommand)
             live.under(Altered { everywhere: &change.apply_to(before.everywhere), ..before })
         }
     };
-    let limits = config.connection_limits();
-    if limits.shuts_out()
-        && limits != broker.config().connection_limits()
+    if config.bans_addresses()
+        && !config.differing_connection_limits(&broker.config()).is_empty()
         && let Some(address) = host::address(context.session.host.trim_start_matches('/'))
-        && AddressLimits::default().of(address, limits).await == 0
+        && AddressLimits::default().of(address, &config).await == 0
     {
         return Err(ApiError::new(
             ResponseError::InvalidConfig,

@@ -20,7 +20,7 @@ impl Broker {
     /// Dead-letter records are written without a user's rights, so the topic itself has to allow them.
     pub(crate) fn dead_letter_topic(&self, name: &str) -> Result<(Arc<TopicImage>, TopicConfig), String> {
         let (image, config) = (self.image(), self.config());
-        let prefix = config.dead_letter_prefix();
+        let prefix = config.dead_letter_prefix.0.as_str();
         if !name.starts_with(prefix) {
             return Err(format!(
                 "change errors.deadletterqueue.topic.name from {name} to a name that begins with {prefix}"

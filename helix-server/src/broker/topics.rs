@@ -85,7 +85,7 @@ impl Broker {
         name: &str,
         mut own: BTreeMap<String, String>,
     ) -> BTreeMap<String, String> {
-        if self.config().default_isr_shrink()
+        if self.config().default_isr_shrink_enable
             && self.image().levels().helix() >= Level::ISR_SHRINKING
             && ![GROUPS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&name)
         {

@@ -95,7 +95,7 @@ impl Declared {
         let (mut compared, values): (Values, Values) = values.partition(|(name, _)| is_compared(name));
         compared.extend(cordons::declared(config).chain(lines::registered(config)));
         compared.extend([restricting::registered(&restricting::all(config))]);
-        compared.extend(broker.connection_limits().shuts_out().then(|| (HAS_BANS.into(), true.to_string())));
+        compared.extend(broker.bans_addresses().then(|| (HAS_BANS.into(), true.to_string())));
         compared.insert(HTTP_ADDRESS.to_owned(), config.http_listen.to_string());
         Self { values, compared, guards: Self::guards(config) }
     }
@@ -111,7 +111,7 @@ impl Declared {
         let guards = [
             (broker.authorizer.is_on(), "authorizer.class.name"),
             (broker.users_file.is_some(), "helix.users.file"),
-            (broker.sign_on().is_on(), "helix.console.oidc.issuer"),
+            (broker.has_sign_on(), "helix.console.oidc.issuer"),
             (is_enforced, "helix.authorizer.mode=enforce"),
             (
                 broker.authorizer.is_on() && !broker.allow_everyone_if_no_acl_found,

@@ -1,5 +1,9 @@
 //! The limits on the connections of clients, other than their total.
 
+use std::ops::RangeInclusive;
+
+use super::kind::ConfigKind;
+use super::value::Value;
 use crate::security::host;
 
 pub(crate) const PER_IP: &str = "max.connections.per.ip";
@@ -9,52 +13,22 @@ pub(super) const RATE: &str = "max.connection.creation.rate";
 pub(crate) const LOCKING: [&str; 4] = ["max.connections", PER_IP, OVERRIDES, RATE];
 pub(super) const LOGIN_DELAY: &str = "connection.failed.authentication.delay.ms";
 pub(super) const NAMES: [&str; 4] = [PER_IP, OVERRIDES, RATE, LOGIN_DELAY];
-const UNLIMITED: usize = i32::MAX as usize;
+pub(super) const UNLIMITED: usize = i32::MAX as usize;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ConnectionLimits {
-    pub(crate) per_ip: usize,
-    /// By address or name.
-    pub(crate) overrides: Vec<(String, usize)>,
-    pub(crate) per_second: usize,
-    pub(crate) login_delay_ms: usize,
-}
+/// The limits of single hosts, by address or name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HostLimits(pub(crate) Vec<(String, usize)>);
 
-pub(crate) static USUAL: ConnectionLimits =
-    ConnectionLimits { per_ip: UNLIMITED, overrides: Vec::new(), per_second: UNLIMITED, login_delay_ms: 100 };
+impl Value for HostLimits {
+    const TYPE: &'static str = String::TYPE;
+    const KIND: ConfigKind = String::KIND;
 
-impl Default for ConnectionLimits {
-    fn default() -> Self {
-        USUAL.clone()
-    }
-}
-
-impl ConnectionLimits {
-    /// The properties that don't have their defaults.
-    pub(crate) fn unusual(&self) -> impl Iterator<Item = &'static str> {
-        let differ = [
-            self.per_ip != UNLIMITED,
-            !self.overrides.is_empty(),
-            self.per_second != UNLIMITED,
-            self.login_delay_ms != USUAL.login_delay_ms,
-        ];
-        NAMES.into_iter().zip(differ).filter(|(_, differs)| *differs).map(|(name, _)| name)
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        read_overrides(text).map(Self)
     }
 
-    /// Releases that ignored the limits have refused these, so they need not wait for a feature level.
-    pub(crate) fn shuts_out(&self) -> bool {
-        self.per_ip == 0 || self.overrides.iter().any(|(_, count)| *count == 0)
-    }
-
-    pub(super) fn check(&self) -> Result<(), String> {
-        if self.per_ip == 0 && self.overrides.is_empty() {
-            return Err(format!("{PER_IP}=0 would refuse every client: name some in {OVERRIDES}"));
-        }
-        Ok(())
-    }
-
-    pub(super) fn shown_overrides(&self) -> String {
-        Vec::from_iter(self.overrides.iter().map(|(host, count)| format!("{host}:{count}"))).join(",")
+    fn show(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|(host, count)| format!("{host}:{count}"))).join(",")
     }
 }
 

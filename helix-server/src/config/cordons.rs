@@ -17,7 +17,7 @@ pub(super) const ALL: &str = "*";
 /// What a node tells the others of its directories.
 pub(super) fn declared(config: &ServerConfig) -> impl Iterator<Item = (String, String)> {
     let dirs = Vec::from_iter(config.log_dirs().map(|path| path.to_string_lossy())).join(",");
-    let cordoned = config.broker.node_options().cordoned_dirs.clone();
+    let cordoned = config.broker.cordoned_dirs.0.clone();
     let working_dir =
         config.log_dirs().find(|path| path.is_relative()).and_then(|_| std::env::current_dir().ok());
     let working_dir = working_dir.unwrap_or_default().to_string_lossy().into_owned();
@@ -55,7 +55,7 @@ impl DeclaredDirs<'_> {
 
 /// Checks the value with which a node starts.
 pub(crate) fn check_own(config: &ServerConfig) -> Result<(), String> {
-    check("", &config.broker.node_options().cordoned_dirs, &[DeclaredDirs(&declared(config).collect())])
+    check("", &config.broker.cordoned_dirs.0, &[DeclaredDirs(&declared(config).collect())])
 }
 
 /// Checks a new value for these nodes. Entries that are stored already may stay.

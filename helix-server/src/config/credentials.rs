@@ -20,8 +20,9 @@ pub(super) const NAMES: [&str; 6] = [
     jaas_users::ENABLE,
 ];
 
+/// The passwords of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     /// By the name of the listener.
     pub(crate) of_listeners: BTreeMap<String, StorePasswords>,
     pub(crate) of_peers: StorePasswords,

@@ -6,7 +6,7 @@ use super::address::HostPort;
 use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::listeners::ListenerConfig;
-use super::properties::REGISTRY_LISTEN;
+use super::settings::REGISTRY_LISTEN;
 use super::settings::ServerConfig;
 use crate::ordered::OrderBy;
 
@@ -52,7 +52,7 @@ pub(super) fn add_defaults(given: &mut Vec<Given>, listener: Option<&ListenerCon
     let mut defaults = vec![
         ("data-dir", directory.display().to_string()),
         ("http-listen", beside(9644)),
-        (REGISTRY_LISTEN.name, beside(8081)),
+        (REGISTRY_LISTEN, beside(8081)),
     ];
     if listener.is_none() && listen.is_unspecified() {
         defaults.push(("advertise", HostPort::new(LOOPBACK, listen.port).to_string()));

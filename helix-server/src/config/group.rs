@@ -59,7 +59,7 @@ impl GroupSettings {
     pub(crate) fn of_share_group(config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
         let times =
             [table::SHARE_SESSION_TIMEOUT, table::SHARE_HEARTBEAT_INTERVAL, table::SHARE_ASSIGNMENT_INTERVAL];
-        Self { max_size: config.number("group.share.max.size"), ..Self::with(times, config, own) }
+        Self { max_size: config.group_share_max_size, ..Self::with(times, config, own) }
     }
 
     fn with(times: [GroupProperty; 3], config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {

@@ -32,12 +32,12 @@ pub(super) enum Values {
 }
 
 macro_rules! number {
-    ($kind:literal, $name:literal, $bounds:expr) => {
+    ($kind:literal, $name:literal, $default:ident, $least:ident..=$most:ident) => {
         GroupProperty {
             name: concat!($kind, ".", $name),
             values: Values::Number {
                 of_broker: concat!("group.", $kind, ".", $name),
-                bounds: $bounds,
+                bounds: |it| (it.$default, it.$least..=it.$most),
                 limits: concat!(
                     ", or change group.",
                     $kind,
@@ -53,16 +53,6 @@ macro_rules! number {
     };
 }
 
-macro_rules! share_number {
-    ($name:literal) => {
-        number!("share", $name, |it| {
-            let least = it.number(concat!("group.share.min.", $name)) as u32;
-            let most = it.number(concat!("group.share.max.", $name)) as u32;
-            (it.number(concat!("group.share.", $name)) as u32, least..=most)
-        })
-    };
-}
-
 const fn switch(name: &'static str, default: &'static str, doc: &'static str) -> GroupProperty {
     let is_valid = |text: &str| text.to_lowercase().parse::<bool>().is_ok();
     GroupProperty {
@@ -71,18 +61,18 @@ const fn switch(name: &'static str, default: &'static str, doc: &'static str) ->
     }
 }
 
-pub(super) const SESSION_TIMEOUT: GroupProperty = number!("consumer", "session.timeout.ms", |it| {
-    (
-        it.group_consumer_session_timeout_ms,
-        it.group_consumer_min_session_timeout_ms..=it.group_consumer_max_session_timeout_ms,
-    )
-});
-pub(super) const HEARTBEAT_INTERVAL: GroupProperty = number!("consumer", "heartbeat.interval.ms", |it| {
-    (
-        it.group_consumer_heartbeat_interval_ms,
-        it.group_consumer_min_heartbeat_interval_ms..=it.group_consumer_max_heartbeat_interval_ms,
-    )
-});
+pub(super) const SESSION_TIMEOUT: GroupProperty = number!(
+    "consumer",
+    "session.timeout.ms",
+    group_consumer_session_timeout_ms,
+    group_consumer_min_session_timeout_ms..=group_consumer_max_session_timeout_ms
+);
+pub(super) const HEARTBEAT_INTERVAL: GroupProperty = number!(
+    "consumer",
+    "heartbeat.interval.ms",
+    group_consumer_heartbeat_interval_ms,
+    group_consumer_min_heartbeat_interval_ms..=group_consumer_max_heartbeat_interval_ms
+);
 pub(super) const ASSIGNMENT_INTERVAL: GroupProperty = GroupProperty {
     name: "consumer.assignment.interval.ms",
     values: Values::Number {
@@ -91,12 +81,42 @@ pub(super) const ASSIGNMENT_INTERVAL: GroupProperty = GroupProperty {
         limits: "",
     },
 };
-pub(super) const SHARE_SESSION_TIMEOUT: GroupProperty = share_number!("session.timeout.ms");
-pub(super) const SHARE_HEARTBEAT_INTERVAL: GroupProperty = share_number!("heartbeat.interval.ms");
-pub(super) const SHARE_ASSIGNMENT_INTERVAL: GroupProperty = share_number!("assignment.interval.ms");
-pub(super) const LOCK_DURATION: GroupProperty = share_number!("record.lock.duration.ms");
-pub(super) const DELIVERY_LIMIT: GroupProperty = share_number!("delivery.count.limit");
-pub(super) const MAX_LOCKS: GroupProperty = share_number!("partition.max.record.locks");
+pub(super) const SHARE_SESSION_TIMEOUT: GroupProperty = number!(
+    "share",
+    "session.timeout.ms",
+    group_share_session_timeout_ms,
+    group_share_min_session_timeout_ms..=group_share_max_session_timeout_ms
+);
+pub(super) const SHARE_HEARTBEAT_INTERVAL: GroupProperty = number!(
+    "share",
+    "heartbeat.interval.ms",
+    group_share_heartbeat_interval_ms,
+    group_share_min_heartbeat_interval_ms..=group_share_max_heartbeat_interval_ms
+);
+pub(super) const SHARE_ASSIGNMENT_INTERVAL: GroupProperty = number!(
+    "share",
+    "assignment.interval.ms",
+    group_share_assignment_interval_ms,
+    group_share_min_assignment_interval_ms..=group_share_max_assignment_interval_ms
+);
+pub(super) const LOCK_DURATION: GroupProperty = number!(
+    "share",
+    "record.lock.duration.ms",
+    group_share_record_lock_duration_ms,
+    group_share_min_record_lock_duration_ms..=group_share_max_record_lock_duration_ms
+);
+pub(super) const DELIVERY_LIMIT: GroupProperty = number!(
+    "share",
+    "delivery.count.limit",
+    group_share_delivery_count_limit,
+    group_share_min_delivery_count_limit..=group_share_max_delivery_count_limit
+);
+pub(super) const MAX_LOCKS: GroupProperty = number!(
+    "share",
+    "partition.max.record.locks",
+    group_share_partition_max_record_locks,
+    group_share_min_partition_max_record_locks..=group_share_max_partition_max_record_locks
+);
 pub(super) const RENEWALS: GroupProperty =
     switch("share.renew.acknowledge.enable", "true", "Whether members may renew their locks.");
 pub(super) const COPY_RECORD: GroupProperty = switch(

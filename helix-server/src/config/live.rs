@@ -419,7 +419,7 @@ impl LiveConfig {
             return Err(refused);
         }
         if let Some(name) = connection_limits::NAMES.into_iter().find(|name| new(name)) {
-            config.connection_limits().check().map_err(|reason| BrokerConfigError::BadValue {
+            config.check_connection_limits().map_err(|reason| BrokerConfigError::BadValue {
                 name: name.to_owned(),
                 value: agreement::get(&config, name),
                 reason,

@@ -1,6 +1,6 @@
 //! The settings of a node with several log directories.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use super::moves::limit;
@@ -15,18 +15,9 @@ pub(super) fn entries(list: &str) -> impl Iterator<Item = &str> {
 }
 
 impl BrokerConfig {
-    /// The entries of `log.dirs` except the data directory.
-    pub(crate) fn secondary_dirs(&self) -> &[PathBuf] {
-        &self.node_options().secondary_dirs
-    }
-
     pub(crate) fn is_cordoned(&self, path: &Path) -> bool {
         let is_same = |it: &str| std::path::absolute(it).is_ok_and(|it| it == path);
-        entries(&self.node_options().cordoned_dirs).any(|it| it == super::cordons::ALL || is_same(it))
-    }
-
-    pub(crate) fn lost_dirs(&self) -> &[u32] {
-        &self.node_options().lost_dirs
+        entries(&self.cordoned_dirs.0).any(|it| it == super::cordons::ALL || is_same(it))
     }
 
     /// A stop that waited for a hung directory would be unclean for all.
@@ -34,16 +25,16 @@ impl BrokerConfig {
         if is_stopping {
             return LEAST_FAILURE_TIMEOUT;
         }
-        Duration::from_millis(self.dir_failure_timeout_ms().max(0).unsigned_abs()).max(LEAST_FAILURE_TIMEOUT)
+        Duration::from_millis(self.dir_failure_timeout_ms.max(0).unsigned_abs()).max(LEAST_FAILURE_TIMEOUT)
     }
 
     /// Refills leave replicas on their nodes, so `helix.balance` has no say.
     pub(crate) fn refill_after(&self) -> Option<Duration> {
-        u64::try_from(self.heal_after_ms()).ok().map(Duration::from_millis)
+        u64::try_from(self.heal_after_ms).ok().map(Duration::from_millis)
     }
 
     /// The bytes per second for moves between directories.
     pub(crate) fn dir_move_rate(&self) -> Option<u64> {
-        limit(self.node_options().dir_move_rate.unwrap_or(self.move_rate))
+        limit(self.dir_move_bytes_per_s.unwrap_or(self.move_rate))
     }
 }

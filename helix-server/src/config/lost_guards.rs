@@ -40,7 +40,7 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
     let only_reports = has_authorizer && broker.authorizer_mode == AuthorizerMode::Report;
     let allows_everyone = has_authorizer && broker.allow_everyone_if_no_acl_found;
     let has_open_listener = config.listeners.iter().any(ListenerConfig::is_open);
-    let has_open_console = broker.console_enable && has_open_listener && !broker.sign_on().is_on();
+    let has_open_console = broker.console_enable && has_open_listener && !broker.has_sign_on();
     let guards = [
         (has_enforced && !has_authorizer, "enforced ACLs", AUTHORIZER, ""),
         (had("helix.authorizer.mode=enforce") && only_reports, "enforced ACLs", AUTHORIZER_MODE, "report"),
@@ -73,10 +73,11 @@ fn of_node<'a>(config: &'a ServerConfig, earlier: &Declared, has_enforced: bool)
 }
 
 fn of_addresses<'a>(config: &'a ServerConfig, earlier: &Declared) -> Option<Lost<'a>> {
-    let (limits, earlier) = (config.broker.connection_limits(), &earlier.compared);
-    let has_lost_bans = earlier.contains_key(HAS_BANS) && !limits.shuts_out();
+    let (broker, earlier) = (&config.broker, &earlier.compared);
+    let has_lost_bans = earlier.contains_key(HAS_BANS) && !broker.bans_addresses();
     // 0.4.0 registers only that a node had bans. Each form of them needs the line with the addresses.
-    let may_have_had_list = has_lost_bans && !lines::knows_closing(earlier) && !limits.overrides.is_empty();
+    let may_have_had_list =
+        has_lost_bans && !lines::knows_closing(earlier) && !broker.max_connections_overrides.0.is_empty();
     let (name, open_value) = if may_have_had_list || lines::has_opened(config, PER_ADDRESS, earlier) {
         (PER_ADDRESS, "2147483647")
     } else {

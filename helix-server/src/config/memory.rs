@@ -82,7 +82,7 @@ impl BrokerConfig {
 
     /// The connections for entries to each other node.
     pub(crate) fn peer_connections(&self, cores: usize) -> usize {
-        match self.number("helix.peer.connections") {
+        match self.peer_connections {
             0 => (cores / 4).clamp(1, 8),
             given => given,
         }

@@ -12,10 +12,13 @@ pub mod authorizer;
 pub(crate) mod classes;
 pub mod compaction;
 pub(crate) mod connection_limits;
+mod connection_rules;
+mod consistency;
 pub(crate) mod cordons;
 mod credentials;
 pub mod describe;
 mod dev;
+mod dir_lists;
 #[cfg(test)]
 mod docs;
 mod durability;
@@ -46,7 +49,6 @@ pub(crate) mod log_filter;
 pub(crate) mod lost_guards;
 pub mod memory;
 pub mod moves;
-mod node_options;
 mod note;
 pub(crate) mod offset_reset;
 pub(crate) mod peer_port;
@@ -62,6 +64,7 @@ mod settings;
 pub(crate) mod shared;
 pub(crate) mod shared_objects;
 pub(crate) mod sign_on;
+mod sign_on_rules;
 pub(crate) mod state_limits;
 mod suggest;
 pub(crate) mod tier_rules;
@@ -83,6 +86,7 @@ pub use properties::{BrokerConfig, PROPERTIES, Property};
 pub(crate) use properties_file::read_properties;
 pub use registry_url::RegistryUrl;
 pub use resolve::{Gathered, resolve};
+pub(crate) use settings::REGISTRY_LISTEN;
 pub use settings::{SETTINGS, ServerConfig, Setting};
 pub use value::{
     CompressionType, DiskReplacement, GzipLevel, LogFormat, OptionalPath, ReplicaSelector, StoredCompression,
@@ -91,4 +95,3 @@ pub use value::{
 
 #[cfg(test)]
 mod tests;
-pub(crate) use properties::REGISTRY_LISTEN;

@@ -9,19 +9,19 @@ use super::address::HostPort;
 use super::assignment::{Assignors, MigrationPolicy};
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
 use super::compaction::ByteRate;
-use super::connection_limits::{self, ConnectionLimits};
+use super::connection_limits::{HostLimits, UNLIMITED};
+use super::dir_lists::{DirIds, DirPaths};
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::moves::{self, Balance};
-use super::node_options::NodeOptions;
 use super::registry_url::RegistryUrl;
-use super::sign_on::{LogoutUrl, Names, SafeUrl, SignOnConfig};
+use super::sign_on::{LogoutUrl, Names, SafeUrl};
+use super::tiering::StoreUrl;
 use super::topic_defaults::TopicDefaults;
 use super::value::{
-    CompressionType, GzipLevel, NOT_SET, OptionalPath, ReplicaSelector, TimestampType, Value,
+    CompressionType, GzipLevel, NOT_SET, OptionalPath, Remark, ReplicaSelector, TimestampType, Value,
+    Verbatim,
 };
-use super::{tiering, topic};
-use crate::security::principal::Principal;
 
 /// The default of `default.replication.factor` in new clusters with at least as many nodes.
 pub(super) const CLUSTER_REPLICAS: i16 = 3;
@@ -62,9 +62,6 @@ impl Property {
 
     /// Its type in Kafka's admin APIs.
     pub fn kind(&self) -> ConfigKind {
-        if let Some((_, kind)) = KAFKA_KINDS.iter().find(|(name, _)| *name == self.name) {
-            return *kind;
-        }
         let wide = self.range.as_ref().is_some_and(|range| *range.end() > I32_MAX);
         match self.narrow_kind {
             ConfigKind::Short | ConfigKind::Int if wide => ConfigKind::Long,
@@ -83,31 +80,15 @@ impl Property {
     }
 }
 
-/// The property of that name.
-pub(super) fn find(name: &str) -> Option<&'static Property> {
-    PROPERTIES.iter().find(|property| property.name == name)
-}
-
-/// Kafka's types of properties that Helix stores in wider numbers.
-const KAFKA_KINDS: &[(&str, ConfigKind)] = &[
-    ("group.initial.rebalance.delay.ms", ConfigKind::Int),
-    ("offsets.commit.timeout.ms", ConfigKind::Int),
-    ("offsets.retention.minutes", ConfigKind::Int),
-    ("offsets.topic.replication.factor", ConfigKind::Short),
-    ("transaction.state.log.replication.factor", ConfigKind::Short),
-];
-
+/// Defines `BrokerConfig` and `PROPERTIES`. A row is
+/// `"name" => field: Type [as Kind] = default, "unit", range [, dynamic];` below its documentation.
+/// `as Kind` gives Kafka's type of a property that Helix stores in a wider number.
 macro_rules! properties {
     ($(
         $(#[doc = $doc:literal])+
-        $name:literal => $field:ident: $type:ty = $default:expr, $unit:literal, $range:expr $(, $dynamic:ident)?;
-    )+ limits { $($(#[doc = $limit_doc:literal])+ $limit:literal;)+ } numbers {$(
-        $(#[doc = $number_doc:literal])+
-        $number:literal = $usual:literal, $number_unit:literal, $number_range:expr;
-    )+} sign_on {$(
-        $(#[doc = $oidc_doc:literal])+
-        $oidc:literal => $oidc_field:ident: $oidc_type:ty, $oidc_unit:literal, $oidc_range:expr;
-    )+}) => {
+        $name:literal => $field:ident: $type:ty $(as $kind:ident)? = $default:expr, $unit:literal, $range:expr
+            $(, $dynamic:ident)?;
+    )+) => {
         /// The behaviour of a node. Each field is the property of the same name.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct BrokerConfig {
@@ -126,408 +107,27 @@ macro_rules! properties {
             }
         }
 
-        impl BrokerConfig {
-            /// The value of a number that has no field.
-            pub(super) fn number(&self, name: &str) -> usize {
-                self.node_options().limits.get(name).copied().unwrap_or_else(|| match name {
-                    $($number => $usual,)+
-                    _ => unreachable!("{name} is not among the numbers"),
-                })
-            }
-        }
-
         /// Every property, in the order of the documentation.
-        pub static PROPERTIES: &[Property] = &[
-            $(Property {
-                name: $name,
-                doc: concat!($($doc),+),
-                type_name: <$type as Value>::TYPE,
-                unit: $unit,
-                range: $range,
-                narrow_kind: <$type as Value>::KIND,
-                dynamic: [$(stringify!($dynamic),)? ""].len() > 1,
-                set: |config, text, range| {
-                    config.$field = <$type as Value>::read(text, range)?;
-                    Ok(())
-                },
-                show: |config| config.$field.show(),
-            },)+
-            $(Property {
-                name: $limit,
-                doc: concat!($($limit_doc),+),
-                type_name: <Option<usize> as Value>::TYPE,
-                unit: "bytes",
-                range: Some(MIB..=1024 * GIB),
-                narrow_kind: <Option<usize> as Value>::KIND,
-                dynamic: false,
-                set: |config, text, range| {
-                    match <Option<usize> as Value>::read(text, range)? {
-                        Some(bytes) => config.node_options_mut().limits.insert($limit, bytes),
-                        None => config.node_options_mut().limits.remove($limit),
-                    };
-                    Ok(())
-                },
-                show: |config| config.node_options().limits.get($limit).copied().show(),
-            },)+
-            $(Property {
-                name: $number,
-                doc: concat!($($number_doc),+),
-                type_name: <i32 as Value>::TYPE,
-                unit: $number_unit,
-                range: Some($number_range),
-                narrow_kind: ConfigKind::Int,
-                dynamic: false,
-                set: |config, text, range| {
-                    match usize::read(text, range)? {
-                        $usual => config.node_options_mut().limits.remove($number),
-                        other => config.node_options_mut().limits.insert($number, other),
-                    };
-                    Ok(())
-                },
-                show: |config| config.number($number).show(),
-            },)+
-            $(Property {
-                name: $oidc,
-                doc: concat!($($oidc_doc),+),
-                type_name: <$oidc_type as Value>::TYPE,
-                unit: $oidc_unit,
-                range: $oidc_range,
-                narrow_kind: <$oidc_type as Value>::KIND,
-                dynamic: false,
-                set: |config, text, range| {
-                    config.node_options_mut().sign_on.$oidc_field = Value::read(text, range)?;
-                    Ok(())
-                },
-                show: |config| config.sign_on().$oidc_field.show(),
-            },)+
-            DEAD_LETTER_PREFIX,
-            SCRUB_INTERVAL,
-            HEAL_AFTER,
-            DEFAULT_ISR_SHRINK,
-            TRANSACTIONS_MIN_ISR,
-            REMOTE_STORE,
-            OBJECT_DELETION_INTERVAL,
-            UPLOAD_RATE,
-            REGISTRY_LISTEN,
-            RESTORED,
-            STANDBY,
-            CONNECTIONS_PER_IP,
-            CONNECTIONS_OVERRIDES,
-            CONNECTION_RATE,
-            LOGIN_DELAY,
-            CORDONED_DIRS,
-            LOST_DIRS,
-            DIR_FAILURE_TIMEOUT,
-            DIR_MOVE_RATE,
-        ];
+        pub static PROPERTIES: &[Property] = &[$(Property {
+            name: $name,
+            doc: concat!($($doc),+),
+            type_name: <$type as Value>::TYPE,
+            unit: $unit,
+            range: $range,
+            narrow_kind: [$(ConfigKind::$kind,)? <$type as Value>::KIND][0],
+            dynamic: [$(stringify!($dynamic),)? ""].len() > 1,
+            set: |config, text, range| {
+                config.$field = <$type as Value>::read(text, range)?;
+                Ok(())
+            },
+            show: |config| config.$field.show(),
+        },)+];
     };
 }
 
-const CORDONED_DIRS: Property = Property {
-    name: "cordoned.log.dirs",
-    doc: "Entries of `log.dirs` that get [no new replicas](disks.md#remove-a-disk), or `*` for all.",
-    type_name: "a list of paths",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::List,
-    dynamic: true,
-    set: |config, text, _| {
-        text.clone_into(&mut config.node_options_mut().cordoned_dirs);
-        Ok(())
-    },
-    show: |config| config.node_options().cordoned_dirs.clone(),
-};
-
-const LOST_DIRS: Property = Property {
-    name: "helix.log.dirs.lost",
-    doc: "The ids of log directories that are [permanently lost](disks.md#replace-a-disk). Their replicas \
-          start empty, so records that no other node has are lost.",
-    type_name: "a list of ids",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::List,
-    dynamic: false,
-    set: |config, text, _| {
-        let ids = text.split([',', ' ']).filter(|it| !it.is_empty()).map(|it| u32::from_str_radix(it, 16));
-        let expected = |_| "ids of log directories as `cluster health` shows them, such as 9f3c07b2";
-        config.node_options_mut().lost_dirs = ids.collect::<Result<_, _>>().map_err(expected)?;
-        Ok(())
-    },
-    show: |config| {
-        Vec::from_iter(config.node_options().lost_dirs.iter().map(|id| format!("{id:08x}"))).join(",")
-    },
-};
-
-const DIR_FAILURE_TIMEOUT_MS: i64 = 30_000;
-const DIR_FAILURE_TIMEOUT: Property = Property {
-    name: "log.dir.failure.timeout.ms",
-    doc: "A secondary log directory that doesn't respond for this long, but at least for 6 s, \
-          [goes offline](disks.md#when-a-disk-fails).",
-    type_name: <i64 as Value>::TYPE,
-    unit: "ms",
-    range: Some(i64::MIN..=i64::MAX),
-    narrow_kind: ConfigKind::Long,
-    dynamic: false,
-    set: |config, text, range| {
-        let ms = Some(i64::read(text, range)?).filter(|ms| *ms != DIR_FAILURE_TIMEOUT_MS);
-        config.node_options_mut().dir_failure_timeout_ms = ms;
-        Ok(())
-    },
-    show: |config| config.dir_failure_timeout_ms().show(),
-};
-
-const DIR_MOVE_RATE: Property = Property {
-    name: "replica.alter.log.dirs.io.max.bytes.per.second",
-    doc: "Maximum rate at which a node copies replicas between its log directories. By default \
-          `helix.move.bytes.per.second`.",
-    type_name: <Option<i64> as Value>::TYPE,
-    unit: "bytes/s",
-    range: Some(i64::MIN..=i64::MAX),
-    narrow_kind: ConfigKind::Long,
-    dynamic: true,
-    set: |config, text, range| {
-        Value::read(text, range).map(|rate| config.node_options_mut().dir_move_rate = rate)
-    },
-    show: |config| config.node_options().dir_move_rate.show(),
-};
-
-const USUAL_PREFIX: &str = "dlq.";
-const DEAD_LETTER_PREFIX: Property = Property {
-    name: "errors.deadletterqueue.topic.name.prefix",
-    doc: "The names of [dead-letter topics](share-groups.md#dead-letters) must begin with this.",
-    type_name: "a text",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    dynamic: true,
-    set: |config, text, _| {
-        config.node_options_mut().dead_letter_prefix = (text != USUAL_PREFIX).then(|| text.to_owned());
-        Ok(())
-    },
-    show: |config| config.dead_letter_prefix().to_owned(),
-};
-
-const DEFAULT_ISR_SHRINK: Property = Property {
-    name: "helix.default.isr.shrink.enable",
-    doc: "Whether new topics get `helix.isr.shrink.enable=true` unless they set it, from feature level 19 \
-          on. Existing topics, internal topics and `_schemas` never get it this way.",
-    type_name: <bool as Value>::TYPE,
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::Boolean,
-    dynamic: true,
-    set: |config, text, range| {
-        config.node_options_mut().default_isr_shrink = bool::read(text, range)?;
-        Ok(())
-    },
-    show: |config| config.default_isr_shrink().show(),
-};
-
-const SCRUB_INTERVAL_MS: i64 = 14 * 86_400_000;
-const SCRUB_INTERVAL: Property = Property {
-    name: "helix.wal.scrub.interval.ms",
-    doc: "A node reads its whole log once in this time, to [detect \
-          corruption](operations.md#corrupt-records) early; -1 means never.",
-    type_name: <i64 as Value>::TYPE,
-    unit: "ms",
-    range: Some(-1..=MAX_MS),
-    narrow_kind: <i64 as Value>::KIND,
-    dynamic: true,
-    set: |config, text, range| {
-        i64::read(text, range).map(|ms| {
-            config.node_options_mut().scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS);
-        })
-    },
-    show: |config| config.scrub_interval_ms().show(),
-};
-
-const HEAL_AFTER_MS: i64 = 900_000;
-const HEAL_AFTER: Property = Property {
-    name: "helix.heal.after.ms",
-    doc: "After a node has been down for this long, the cluster [re-replicates](scaling.md#healing) its \
-          partitions and replaces it in the metadata quorum; -1 means never.",
-    type_name: <i64 as Value>::TYPE,
-    unit: "ms",
-    range: Some(-1..=MAX_MS),
-    narrow_kind: <i64 as Value>::KIND,
-    dynamic: true,
-    set: |config, text, range| {
-        i64::read(text, range)
-            .map(|ms| config.node_options_mut().heal_after_ms = Some(ms).filter(|ms| *ms != HEAL_AFTER_MS))
-    },
-    show: |config| config.heal_after_ms().show(),
-};
-
-const TRANSACTIONS_MIN_ISR: Property = Property {
-    name: "transaction.state.log.min.isr",
-    doc: "Replaces `min.insync.replicas` for `__transaction_state`, unless that topic sets its own.",
-    type_name: <i32 as Value>::TYPE,
-    unit: "",
-    range: Some(1..=I32_MAX),
-    narrow_kind: <i32 as Value>::KIND,
-    dynamic: false,
-    set: |config, text, range| {
-        Value::read(text, range).map(|count| config.node_options_mut().transactions_min_isr = count)
-    },
-    show: |config| config.node_options().transactions_min_isr.show(),
-};
-
-const REMOTE_STORE: Property = Property {
-    name: tiering::STORE,
-    doc: "The object store for [tiered storage](tiering.md), the same for all nodes. `--remote-store` sets \
-          it too.",
-    type_name: "a URL",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    dynamic: false,
-    set: |config, text, _| tiering::read_store(text).map(|url| config.node_options_mut().remote.store = url),
-    show: |config| config.remote().store.as_deref().unwrap_or(NOT_SET).to_owned(),
-};
-
-const RESTORED: Property = Property {
-    name: tiering::RESTORED_FROM,
-    doc: "`backup restore` notes here what it has restored, so that a second restore doesn't bring back \
-          deleted users.",
-    type_name: "text",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    dynamic: true,
-    set: |config, text, _| {
-        config.node_options_mut().restored_from = Some(text.to_owned()).filter(|it| !it.is_empty());
-        Ok(())
-    },
-    show: |config| config.node_options().restored_from.as_deref().unwrap_or(NOT_SET).to_owned(),
-};
-
-const STANDBY: Property = Property {
-    name: tiering::STANDBY_OF,
-    doc: "The id of the cluster that this [standby](standby.md) follows. `mirror run --standby` sets it. A source that has gone back adds `:stopped`, and a promotion `:promoted`.",
-    type_name: "text",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    dynamic: true,
-    set: |config, text, _| {
-        config.node_options_mut().standby_of = Some(text.to_owned()).filter(|it| !it.is_empty());
-        Ok(())
-    },
-    show: |config| config.node_options().standby_of.as_deref().unwrap_or(NOT_SET).to_owned(),
-};
-
-const CONNECTIONS_PER_IP: Property = Property {
-    name: connection_limits::PER_IP,
-    doc: "Maximum number of [connections](security.md#connections) from one address to this node.",
-    type_name: <i32 as Value>::TYPE,
-    unit: "",
-    range: Some(0..=I32_MAX),
-    narrow_kind: ConfigKind::Int,
-    dynamic: true,
-    set: |config, text, range| {
-        usize::read(text, range).map(|it| config.node_options_mut().connections.per_ip = it)
-    },
-    show: |config| config.connection_limits().per_ip.show(),
-};
-
-const CONNECTIONS_OVERRIDES: Property = Property {
-    name: connection_limits::OVERRIDES,
-    doc: "Other limits for some hosts, such as `gateway:100,192.0.2.7:200`.",
-    type_name: "a text",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    set: |config, text, _| {
-        connection_limits::read_overrides(text).map(|it| config.node_options_mut().connections.overrides = it)
-    },
-    show: |config| config.connection_limits().shown_overrides(),
-    ..CONNECTIONS_PER_IP
-};
-
-const CONNECTION_RATE: Property = Property {
-    name: connection_limits::RATE,
-    doc: "New connections per second to this node. Further ones wait.",
-    set: |config, text, range| {
-        usize::read(text, range).map(|it| config.node_options_mut().connections.per_second = it)
-    },
-    show: |config| config.connection_limits().per_second.show(),
-    ..CONNECTIONS_PER_IP
-};
-
-const LOGIN_DELAY: Property = Property {
-    name: connection_limits::LOGIN_DELAY,
-    doc: "Delay of the response to a failed login, over SASL or HTTP. It slows down password guessing.",
-    unit: "ms",
-    dynamic: false,
-    set: |config, text, range| {
-        usize::read(text, range).map(|it| config.node_options_mut().connections.login_delay_ms = it)
-    },
-    show: |config| config.connection_limits().login_delay_ms.show(),
-    ..CONNECTIONS_PER_IP
-};
-
-const OBJECT_DELETION_INTERVAL: Property = Property {
-    name: "helix.remote.sweep.interval.ms",
-    doc: "Objects are deleted from the object store one to two such intervals after their records were \
-          deleted.",
-    type_name: <u64 as Value>::TYPE,
-    unit: "ms",
-    range: Some(1000..=MAX_MS),
-    narrow_kind: ConfigKind::Long,
-    dynamic: false,
-    set: |config, text, range| {
-        u64::read(text, range).map(|ms| config.node_options_mut().remote.deletion_interval_ms = ms)
-    },
-    show: |config| config.remote().deletion_interval_ms.show(),
-};
-
-const UPLOAD_RATE: Property = Property {
-    name: "remote.log.manager.copy.max.bytes.per.second",
-    doc: "Maximum average rate at which a node uploads to tiered storage. A value below 1 sets no limit.",
-    type_name: <i64 as Value>::TYPE,
-    unit: "bytes/s",
-    range: Some(i64::MIN..=i64::MAX),
-    narrow_kind: ConfigKind::Long,
-    dynamic: true,
-    set: |config, text, range| {
-        i64::read(text, range).map(|rate| config.node_options_mut().remote.upload_bytes_per_s = rate)
-    },
-    show: |config| config.remote().upload_bytes_per_s.show(),
-};
-
-pub(crate) const REGISTRY_LISTEN: Property = Property {
-    name: "helix.registry.listen",
-    doc: "Where the [schema registry](schemas.md) serves its REST API. `--registry-listen` sets it too.",
-    type_name: "HOST:PORT",
-    unit: "",
-    range: None,
-    narrow_kind: ConfigKind::String,
-    dynamic: false,
-    set: |config, text, _| {
-        let address = Some(text.trim())
-            .filter(|it| !["", NOT_SET].contains(it))
-            .map(str::parse::<HostPort>)
-            .transpose();
-        address.map(|it| config.node_options_mut().registry_listen = it).map_err(|error| error.to_string())
-    },
-    show: |config| config.registry_listen().map_or(NOT_SET.to_owned(), HostPort::to_string),
-};
-
-impl BrokerConfig {
-    pub(super) const fn node_options(&self) -> &NodeOptions {
-        &self.topic_defaults.node_options
-    }
-
-    pub(super) const fn node_options_mut(&mut self) -> &mut NodeOptions {
-        &mut self.topic_defaults.node_options
-    }
-
-    pub(crate) const fn registry_listen(&self) -> Option<&HostPort> {
-        self.node_options().registry_listen.as_ref()
-    }
-
-    pub(crate) const fn registry_listen_mut(&mut self) -> Option<&mut HostPort> {
-        self.node_options_mut().registry_listen.as_mut()
-    }
+/// The property of that name.
+pub(super) fn find(name: &str) -> Option<&'static Property> {
+    PROPERTIES.iter().find(|property| property.name == name)
 }
 
 const KIB: i64 = 1024;
@@ -643,18 +243,18 @@ properties! {
     "offsets.topic.num.partitions" => offsets_topic_num_partitions: i32 = 50, "", Some(1..=10_000);
     /// Minimum replication factor of `__consumer_offsets`. By default 3, or the [current number of
     /// nodes](scaling.md#what-follows-the-nodes) if that is lower.
-    "offsets.topic.replication.factor" => offsets_topic_replication_factor: Option<i16> = None, "", Some(1..=1000);
+    "offsets.topic.replication.factor" => offsets_topic_replication_factor: Option<i16> as Short = None, "", Some(1..=1000);
     /// How long a group's offsets are kept after its last member has left. If the group never had members,
     /// the time runs from the last commit.
-    "offsets.retention.minutes" => offsets_retention_minutes: i64 = 10_080, "minutes", Some(1..=I32_MAX);
+    "offsets.retention.minutes" => offsets_retention_minutes: i64 as Int = 10_080, "minutes", Some(1..=I32_MAX);
     /// How often a coordinator checks for expired offsets.
     "offsets.retention.check.interval.ms" => offsets_retention_check_interval_ms: u64 = 600_000, "ms", Some(1..=MAX_MS);
     /// If an offset commit takes longer than this, the client is told to retry.
-    "offsets.commit.timeout.ms" => offsets_commit_timeout_ms: u64 = 5000, "ms", Some(1..=I32_MAX);
+    "offsets.commit.timeout.ms" => offsets_commit_timeout_ms: u64 as Int = 5000, "ms", Some(1..=I32_MAX);
     /// Maximum length of the text that a client can commit with an offset.
     "offset.metadata.max.bytes" => offset_metadata_max_bytes: usize = 4096, "bytes", Some(0..=MAX_METADATA_BYTES_LIMIT);
     /// How long an empty group waits for more members after the first one has joined.
-    "group.initial.rebalance.delay.ms" => group_initial_rebalance_delay_ms: u64 = 3000, "ms", Some(0..=I32_MAX);
+    "group.initial.rebalance.delay.ms" => group_initial_rebalance_delay_ms: u64 as Int = 3000, "ms", Some(0..=I32_MAX);
     /// Shortest session timeout that a member may request.
     "group.min.session.timeout.ms" => group_min_session_timeout_ms: i32 = 6000, "ms", Some(0..=I32_MAX);
     /// Longest session timeout that a member may request.
@@ -692,7 +292,7 @@ properties! {
     "transaction.state.log.num.partitions" => transaction_state_log_num_partitions: i32 = 50, "", Some(1..=10_000);
     /// Minimum replication factor of `__transaction_state`. By default 3, or the [current number of
     /// nodes](scaling.md#what-follows-the-nodes) if that is lower.
-    "transaction.state.log.replication.factor" => transaction_state_log_replication_factor: Option<i16> = None, "",
+    "transaction.state.log.replication.factor" => transaction_state_log_replication_factor: Option<i16> as Short = None, "",
         Some(1..=1000);
 
     /// Above this number of transactional ids in the cluster, those that have been unused for longest expire
@@ -831,122 +431,185 @@ properties! {
     /// `helix_metrics_series_left_out` shows how many are missing. Each group keeps the sum of its lag.
     "helix.metrics.max.series" => metrics_max_series: usize = 2000, "", Some(0..=1_000_000);
 
-    limits {
-        /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates.
-        /// By default the size of `helix.memory.bytes`, and in addition to it.
-        "helix.groups.total.max.bytes";
-        /// Memory for one group. By default half of `helix.groups.total.max.bytes`.
-        "helix.group.max.bytes";
-        /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are
-        /// refused once a quarter of it is used. By default 256 bytes for each of
-        /// `helix.transactional.ids.max`.
-        "helix.transactional.ids.max.bytes";
-        /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
-        /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
-        "helix.transactions.open.max.bytes";
-        /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default
-        /// 64 MiB.
-        "helix.registry.max.bytes";
-        /// Memory for the share sessions and record locks on this node. By default a quarter as much as
-        /// `helix.memory.bytes`.
-        "helix.share.locks.max.bytes";
-    }
-    numbers {
-        /// A member of a [share group](share-groups.md) is removed after this time without a heartbeat.
-        "group.share.session.timeout.ms" = 45_000, "ms", 1..=I32_MAX;
-        /// Lowest `share.session.timeout.ms` that can be set for a group.
-        "group.share.min.session.timeout.ms" = 45_000, "ms", 1..=I32_MAX;
-        /// Highest `share.session.timeout.ms` that can be set for a group.
-        "group.share.max.session.timeout.ms" = 60_000, "ms", 1..=I32_MAX;
-        /// The time between the heartbeats of such a member.
-        "group.share.heartbeat.interval.ms" = 5000, "ms", 1..=I32_MAX;
-        /// Lowest `share.heartbeat.interval.ms` that can be set for a group.
-        "group.share.min.heartbeat.interval.ms" = 5000, "ms", 1..=I32_MAX;
-        /// Highest `share.heartbeat.interval.ms` that can be set for a group.
-        "group.share.max.heartbeat.interval.ms" = 15_000, "ms", 1..=I32_MAX;
-        /// Minimum time between two assignments of a share group.
-        "group.share.assignment.interval.ms" = 1000, "ms", 0..=I32_MAX;
-        /// Lowest `share.assignment.interval.ms` that can be set for a group.
-        "group.share.min.assignment.interval.ms" = 0, "ms", 0..=I32_MAX;
-        /// Highest `share.assignment.interval.ms` that can be set for a group.
-        "group.share.max.assignment.interval.ms" = 15_000, "ms", 0..=I32_MAX;
-        /// A member has this time to acknowledge a record, or to renew its lock.
-        "group.share.record.lock.duration.ms" = 30_000, "ms", 1000..=3_600_000;
-        /// Lowest `share.record.lock.duration.ms` that can be set for a group.
-        "group.share.min.record.lock.duration.ms" = 15_000, "ms", 1000..=3_600_000;
-        /// Highest `share.record.lock.duration.ms` that can be set for a group.
-        "group.share.max.record.lock.duration.ms" = 60_000, "ms", 1000..=3_600_000;
-        /// A share group archives a record after this many failed deliveries.
-        "group.share.delivery.count.limit" = 5, "", 2..=25;
-        /// Lowest `share.delivery.count.limit` that can be set for a group.
-        "group.share.min.delivery.count.limit" = 2, "", 2..=25;
-        /// Highest `share.delivery.count.limit` that can be set for a group.
-        "group.share.max.delivery.count.limit" = 10, "", 2..=25;
-        /// A share group gets no new records of a partition while this many are in flight.
-        "group.share.partition.max.record.locks" = 2000, "", 100..=10_000;
-        /// Lowest `share.partition.max.record.locks` that can be set for a group.
-        "group.share.min.partition.max.record.locks" = 100, "", 100..=10_000;
-        /// Highest `share.partition.max.record.locks` that can be set for a group.
-        "group.share.max.partition.max.record.locks" = 4000, "", 100..=10_000;
-        /// Maximum number of members of a share group.
-        "group.share.max.size" = 200, "", 1..=I32_MAX;
-        /// Maximum number of members of all share groups that fetch from this node.
-        "group.share.max.share.sessions" = 2000, "", 1..=I32_MAX;
-        /// Connections over which this node sends records to each other one, because clouds limit each flow.
-        /// A partition uses one of them. `0` means one for every four cores, from 1 to 8.
-        "helix.peer.connections" = 0, "", 0..=16;
-        /// How long a node gathers the batches of topics with `helix.replicate.via.store` for one shared
-        /// object. A shorter time lowers their latency, and takes more requests to the store.
-        "helix.shared.object.linger.ms" = 200, "ms", 1..=10_000;
-        /// If a shared object would be smaller, its batches go to the other racks directly, because the
-        /// requests to the store would cost more than the traffic.
-        "helix.shared.object.min.bytes" = 262_144, "bytes", 1..=8_388_608;
-    }
-    sign_on {
-        /// The OpenID Connect provider for the console's [single sign-on](single-sign-on.md), exactly as
-        /// its tokens name it.
-        "helix.console.oidc.issuer" => issuer: Option<SafeUrl>, "", None;
-        /// The address at which people open the console, such as that of a load balancer.
-        "helix.console.oidc.console.url" => console_url: Option<SafeUrl>, "", None;
-        /// The console's client id at the provider.
-        "helix.console.oidc.client.id" => client_id: String, "", None;
-        /// A file with the client's secret; none for a public client. A change needs no restart.
-        "helix.console.oidc.client.secret.file" => secret_file: Option<PathBuf>, "", None;
-        /// Whether the client sends its secret as `client_secret_post`, even if the provider offers HTTP Basic.
-        "helix.console.oidc.client.secret.post" => has_secret_in_form: bool, "", None;
-        /// Where browsers go after a logout, in place of the provider's `end_session_endpoint`.
-        "helix.console.oidc.logout.url" => logout_url: Option<LogoutUrl>, "", None;
-        /// The scopes that the console asks for, separated by spaces or commas. It always asks for `openid`.
-        "helix.console.oidc.scopes" => scopes: String, "", None;
-        /// The claim that names the user. Choose one that users can't change themselves.
-        "helix.console.oidc.user.claim" => user_claim: String, "", None;
-        /// The claim with the user's groups. Dots lead into a nested claim, as in `realm_access.roles`.
-        "helix.console.oidc.groups.claim" => groups_claim: String, "", None;
-        /// If this or the next list is set, only these users and the members of those groups can sign in.
-        "helix.console.oidc.allowed.users" => allowed_users: Names, "", None;
-        /// The groups whose members can sign in.
-        "helix.console.oidc.allowed.groups" => allowed_groups: Names, "", None;
-        /// Audiences that an ID token may have besides the client id.
-        "helix.console.oidc.trusted.audiences" => trusted_audiences: Names, "", None;
-        /// Whether the user `alice` is the principal `User:alice`, with all rights of a local user or super
-        /// user of that name. Otherwise she is `User:sso:alice`.
-        "helix.console.oidc.local.users" => shares_local_users: bool, "", None;
-        /// Whether ACLs for `Group:NAME` apply to the members of the provider's groups.
-        "helix.console.oidc.group.acls" => has_group_acls: bool, "", None;
-        /// How long a session lasts. A change at the provider takes effect only at the next sign-in.
-        "helix.console.oidc.session.ms" => session_ms: i64, "ms", Some(1000..=86_400_000);
-    }
+    /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates.
+    /// By default the size of `helix.memory.bytes`, and in addition to it.
+    "helix.groups.total.max.bytes" => groups_total_max_bytes: Option<usize> = None,
+        "bytes", Some(MIB..=1024 * GIB);
+    /// Memory for one group. By default half of `helix.groups.total.max.bytes`.
+    "helix.group.max.bytes" => group_max_bytes: Option<usize> = None, "bytes", Some(MIB..=1024 * GIB);
+    /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are
+    /// refused once a quarter of it is used. By default 256 bytes for each of
+    /// `helix.transactional.ids.max`.
+    "helix.transactional.ids.max.bytes" => transactional_ids_max_bytes: Option<usize> = None,
+        "bytes", Some(MIB..=1024 * GIB);
+    /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
+    /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
+    "helix.transactions.open.max.bytes" => transactions_open_max_bytes: Option<usize> = None,
+        "bytes", Some(MIB..=1024 * GIB);
+    /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default
+    /// 64 MiB.
+    "helix.registry.max.bytes" => registry_max_bytes: Option<usize> = None, "bytes", Some(MIB..=1024 * GIB);
+    /// Memory for the share sessions and record locks on this node. By default a quarter as much as
+    /// `helix.memory.bytes`.
+    "helix.share.locks.max.bytes" => share_locks_max_bytes: Option<usize> = None,
+        "bytes", Some(MIB..=1024 * GIB);
+
+    /// A member of a [share group](share-groups.md) is removed after this time without a heartbeat.
+    "group.share.session.timeout.ms" => group_share_session_timeout_ms: u32 = 45_000, "ms", Some(1..=I32_MAX);
+    /// Lowest `share.session.timeout.ms` that can be set for a group.
+    "group.share.min.session.timeout.ms" => group_share_min_session_timeout_ms: u32 = 45_000,
+        "ms", Some(1..=I32_MAX);
+    /// Highest `share.session.timeout.ms` that can be set for a group.
+    "group.share.max.session.timeout.ms" => group_share_max_session_timeout_ms: u32 = 60_000,
+        "ms", Some(1..=I32_MAX);
+    /// The time between the heartbeats of such a member.
+    "group.share.heartbeat.interval.ms" => group_share_heartbeat_interval_ms: u32 = 5000,
+        "ms", Some(1..=I32_MAX);
+    /// Lowest `share.heartbeat.interval.ms` that can be set for a group.
+    "group.share.min.heartbeat.interval.ms" => group_share_min_heartbeat_interval_ms: u32 = 5000,
+        "ms", Some(1..=I32_MAX);
+    /// Highest `share.heartbeat.interval.ms` that can be set for a group.
+    "group.share.max.heartbeat.interval.ms" => group_share_max_heartbeat_interval_ms: u32 = 15_000,
+        "ms", Some(1..=I32_MAX);
+    /// Minimum time between two assignments of a share group.
+    "group.share.assignment.interval.ms" => group_share_assignment_interval_ms: u32 = 1000,
+        "ms", Some(0..=I32_MAX);
+    /// Lowest `share.assignment.interval.ms` that can be set for a group.
+    "group.share.min.assignment.interval.ms" => group_share_min_assignment_interval_ms: u32 = 0,
+        "ms", Some(0..=I32_MAX);
+    /// Highest `share.assignment.interval.ms` that can be set for a group.
+    "group.share.max.assignment.interval.ms" => group_share_max_assignment_interval_ms: u32 = 15_000,
+        "ms", Some(0..=I32_MAX);
+    /// A member has this time to acknowledge a record, or to renew its lock.
+    "group.share.record.lock.duration.ms" => group_share_record_lock_duration_ms: u32 = 30_000,
+        "ms", Some(1000..=3_600_000);
+    /// Lowest `share.record.lock.duration.ms` that can be set for a group.
+    "group.share.min.record.lock.duration.ms" => group_share_min_record_lock_duration_ms: u32 = 15_000,
+        "ms", Some(1000..=3_600_000);
+    /// Highest `share.record.lock.duration.ms` that can be set for a group.
+    "group.share.max.record.lock.duration.ms" => group_share_max_record_lock_duration_ms: u32 = 60_000,
+        "ms", Some(1000..=3_600_000);
+    /// A share group archives a record after this many failed deliveries.
+    "group.share.delivery.count.limit" => group_share_delivery_count_limit: u32 = 5, "", Some(2..=25);
+    /// Lowest `share.delivery.count.limit` that can be set for a group.
+    "group.share.min.delivery.count.limit" => group_share_min_delivery_count_limit: u32 = 2, "", Some(2..=25);
+    /// Highest `share.delivery.count.limit` that can be set for a group.
+    "group.share.max.delivery.count.limit" => group_share_max_delivery_count_limit: u32 = 10,
+        "", Some(2..=25);
+    /// A share group gets no new records of a partition while this many are in flight.
+    "group.share.partition.max.record.locks" => group_share_partition_max_record_locks: u32 = 2000,
+        "", Some(100..=10_000);
+    /// Lowest `share.partition.max.record.locks` that can be set for a group.
+    "group.share.min.partition.max.record.locks" => group_share_min_partition_max_record_locks: u32 = 100,
+        "", Some(100..=10_000);
+    /// Highest `share.partition.max.record.locks` that can be set for a group.
+    "group.share.max.partition.max.record.locks" => group_share_max_partition_max_record_locks: u32 = 4000,
+        "", Some(100..=10_000);
+    /// Maximum number of members of a share group.
+    "group.share.max.size" => group_share_max_size: usize = 200, "", Some(1..=I32_MAX);
+    /// Maximum number of members of all share groups that fetch from this node.
+    "group.share.max.share.sessions" => group_share_max_share_sessions: usize = 2000, "", Some(1..=I32_MAX);
+    /// Connections over which this node sends records to each other one, because clouds limit each flow.
+    /// A partition uses one of them. `0` means one for every four cores, from 1 to 8.
+    "helix.peer.connections" => peer_connections: usize = 0, "", Some(0..=16);
+    /// How long a node gathers the batches of topics with `helix.replicate.via.store` for one shared
+    /// object. A shorter time lowers their latency, and takes more requests to the store.
+    "helix.shared.object.linger.ms" => shared_object_linger_ms: u32 = 200, "ms", Some(1..=10_000);
+    /// If a shared object would be smaller, its batches go to the other racks directly, because the
+    /// requests to the store would cost more than the traffic.
+    "helix.shared.object.min.bytes" => shared_object_min_bytes: usize = 262_144, "bytes", Some(1..=8_388_608);
+
+    /// The OpenID Connect provider for the console's [single sign-on](single-sign-on.md), exactly as
+    /// its tokens name it.
+    "helix.console.oidc.issuer" => oidc_issuer: Option<SafeUrl> = None, "", None;
+    /// The address at which people open the console, such as that of a load balancer.
+    "helix.console.oidc.console.url" => oidc_console_url: Option<SafeUrl> = None, "", None;
+    /// The console's client id at the provider.
+    "helix.console.oidc.client.id" => oidc_client_id: String = String::new(), "", None;
+    /// A file with the client's secret; none for a public client. A change needs no restart.
+    "helix.console.oidc.client.secret.file" => oidc_secret_file: Option<PathBuf> = None, "", None;
+    /// Whether the client sends its secret as `client_secret_post`, even if the provider offers HTTP Basic.
+    "helix.console.oidc.client.secret.post" => oidc_secret_post: bool = false, "", None;
+    /// Where browsers go after a logout, in place of the provider's `end_session_endpoint`.
+    "helix.console.oidc.logout.url" => oidc_logout_url: Option<LogoutUrl> = None, "", None;
+    /// The scopes that the console asks for, separated by spaces or commas. It always asks for `openid`.
+    "helix.console.oidc.scopes" => oidc_scopes: String = "openid".to_owned(), "", None;
+    /// The claim that names the user. Choose one that users can't change themselves.
+    "helix.console.oidc.user.claim" => oidc_user_claim: String = "sub".to_owned(), "", None;
+    /// The claim with the user's groups. Dots lead into a nested claim, as in `realm_access.roles`.
+    "helix.console.oidc.groups.claim" => oidc_groups_claim: String = "groups".to_owned(), "", None;
+    /// If this or the next list is set, only these users and the members of those groups can sign in.
+    "helix.console.oidc.allowed.users" => oidc_allowed_users: Names = Names::default(), "", None;
+    /// The groups whose members can sign in.
+    "helix.console.oidc.allowed.groups" => oidc_allowed_groups: Names = Names::default(), "", None;
+    /// Audiences that an ID token may have besides the client id.
+    "helix.console.oidc.trusted.audiences" => oidc_trusted_audiences: Names = Names::default(), "", None;
+    /// Whether the user `alice` is the principal `User:alice`, with all rights of a local user or super
+    /// user of that name. Otherwise she is `User:sso:alice`.
+    "helix.console.oidc.local.users" => oidc_local_users: bool = false, "", None;
+    /// Whether ACLs for `Group:NAME` apply to the members of the provider's groups.
+    "helix.console.oidc.group.acls" => oidc_group_acls: bool = false, "", None;
+    /// How long a session lasts. A change at the provider takes effect only at the next sign-in.
+    "helix.console.oidc.session.ms" => oidc_session_ms: i64 = 3_600_000, "ms", Some(1000..=86_400_000);
+
+    /// The names of [dead-letter topics](share-groups.md#dead-letters) must begin with this.
+    "errors.deadletterqueue.topic.name.prefix" => dead_letter_prefix: Verbatim = Verbatim("dlq.".to_owned()),
+        "", None, dynamic;
+    /// A node reads its whole log once in this time, to [detect corruption](operations.md#corrupt-records)
+    /// early; -1 means never.
+    "helix.wal.scrub.interval.ms" => wal_scrub_interval_ms: i64 = 14 * 86_400_000,
+        "ms", Some(-1..=MAX_MS), dynamic;
+    /// After a node has been down for this long, the cluster [re-replicates](scaling.md#healing) its
+    /// partitions and replaces it in the metadata quorum; -1 means never.
+    "helix.heal.after.ms" => heal_after_ms: i64 = 900_000, "ms", Some(-1..=MAX_MS), dynamic;
+    /// Whether new topics get `helix.isr.shrink.enable=true` unless they set it, from feature level 19 on.
+    /// Existing topics, internal topics and `_schemas` never get it this way.
+    "helix.default.isr.shrink.enable" => default_isr_shrink_enable: bool = false, "", None, dynamic;
+    /// Replaces `min.insync.replicas` for `__transaction_state`, unless that topic sets its own.
+    "transaction.state.log.min.isr" => transaction_state_log_min_isr: Option<u32> = None,
+        "", Some(1..=I32_MAX);
+    /// The object store for [tiered storage](tiering.md), the same for all nodes. `--remote-store` sets it
+    /// too.
+    "helix.remote.store" => remote_store: Option<StoreUrl> = None, "", None;
+    /// Objects are deleted from the object store one to two such intervals after their records were deleted.
+    "helix.remote.sweep.interval.ms" => remote_sweep_interval_ms: u64 = 3_600_000, "ms", Some(1000..=MAX_MS);
+    /// Maximum average rate at which a node uploads to tiered storage. A value below 1 sets no limit.
+    "remote.log.manager.copy.max.bytes.per.second" => upload_rate: i64 = i64::MAX,
+        "bytes/s", Some(i64::MIN..=i64::MAX), dynamic;
+    /// Where the [schema registry](schemas.md) serves its REST API. `--registry-listen` sets it too.
+    "helix.registry.listen" => registry_listen: Option<HostPort> = None, "", None;
+    /// `backup restore` notes here what it has restored, so that a second restore doesn't bring back deleted
+    /// users.
+    "helix.restored.from" => restored_from: Option<Remark> = None, "", None, dynamic;
+    /// The id of the cluster that this [standby](standby.md) follows. `mirror run --standby` sets it. A
+    /// source that has gone back adds `:stopped`, and a promotion `:promoted`.
+    "helix.standby.of" => standby_of: Option<Remark> = None, "", None, dynamic;
+    /// Maximum number of [connections](security.md#connections) from one address to this node.
+    "max.connections.per.ip" => max_connections_per_ip: usize = UNLIMITED, "", Some(0..=I32_MAX), dynamic;
+    /// Other limits for some hosts, such as `gateway:100,192.0.2.7:200`.
+    "max.connections.per.ip.overrides" => max_connections_overrides: HostLimits = HostLimits::default(),
+        "", None, dynamic;
+    /// New connections per second to this node. Further ones wait.
+    "max.connection.creation.rate" => max_connection_creation_rate: usize = UNLIMITED,
+        "", Some(0..=I32_MAX), dynamic;
+    /// Delay of the response to a failed login, over SASL or HTTP. It slows down password guessing.
+    "connection.failed.authentication.delay.ms" => failed_login_delay_ms: usize = 100,
+        "ms", Some(0..=I32_MAX);
+    /// Entries of `log.dirs` that get [no new replicas](disks.md#remove-a-disk), or `*` for all.
+    "cordoned.log.dirs" => cordoned_dirs: DirPaths = DirPaths::default(), "", None, dynamic;
+    /// The ids of log directories that are [permanently lost](disks.md#replace-a-disk). Their replicas start
+    /// empty, so records that no other node has are lost.
+    "helix.log.dirs.lost" => lost_dirs: DirIds = DirIds::default(), "", None;
+    /// A secondary log directory that doesn't respond for this long, but at least for 6 s, [goes
+    /// offline](disks.md#when-a-disk-fails).
+    "log.dir.failure.timeout.ms" => dir_failure_timeout_ms: i64 = 30_000, "ms", Some(i64::MIN..=i64::MAX);
+    /// Maximum rate at which a node copies replicas between its log directories. By default
+    /// `helix.move.bytes.per.second`.
+    "replica.alter.log.dirs.io.max.bytes.per.second" => dir_move_bytes_per_s: Option<i64> = None,
+        "bytes/s", Some(i64::MIN..=i64::MAX), dynamic;
 }
 
 impl BrokerConfig {
-    pub(crate) fn default_isr_shrink(&self) -> bool {
-        self.node_options().default_isr_shrink
-    }
-
-    pub(crate) fn dead_letter_prefix(&self) -> &str {
-        self.node_options().dead_letter_prefix.as_deref().unwrap_or(USUAL_PREFIX)
-    }
-
     /// How long records are kept unless the topic overrides it; -1 means forever.
     pub fn retention_ms(&self) -> i64 {
         let scaled = |amount: i32, unit_ms: i64| if amount < 0 { -1 } else { i64::from(amount) * unit_ms };
@@ -993,25 +656,9 @@ impl BrokerConfig {
         Duration::from_millis(self.election_timeout_ms)
     }
 
-    pub(crate) fn transactions_min_isr(&self) -> Option<u32> {
-        self.node_options().transactions_min_isr.map(i32::unsigned_abs)
-    }
-
-    pub(crate) fn scrub_interval_ms(&self) -> i64 {
-        self.node_options().scrub_interval_ms.unwrap_or(SCRUB_INTERVAL_MS)
-    }
-
-    pub(super) fn dir_failure_timeout_ms(&self) -> i64 {
-        self.node_options().dir_failure_timeout_ms.unwrap_or(DIR_FAILURE_TIMEOUT_MS)
-    }
-
-    pub(super) fn heal_after_ms(&self) -> i64 {
-        self.node_options().heal_after_ms.unwrap_or(HEAL_AFTER_MS)
-    }
-
     /// `None` if healing is off.
     pub(crate) fn heal_after(&self) -> Option<Duration> {
-        let after_ms = u64::try_from(self.heal_after_ms()).ok().filter(|_| self.balance != Balance::Off);
+        let after_ms = u64::try_from(self.heal_after_ms).ok().filter(|_| self.balance != Balance::Off);
         after_ms.map(Duration::from_millis)
     }
 
@@ -1035,99 +682,9 @@ impl BrokerConfig {
         Duration::from_millis(self.commit_timeout_ms)
     }
 
-    /// Values that contradict each other, but do not prevent the node from working.
-    pub(super) fn contradictions(&self) -> Vec<String> {
-        let mut found = Vec::from_iter(topic::check_lags(&Default::default(), self, |_| true).err());
-        if self.message_max_bytes > self.socket_request_max_bytes {
-            found.push(format!(
-                "message.max.bytes ({}) is above socket.request.max.bytes ({}): larger requests are refused",
-                self.message_max_bytes, self.socket_request_max_bytes
-            ));
-        }
-        if i64::from(self.min_insync_replicas) > i64::from(self.default_replication_factor) {
-            found.push(format!(
-                "min.insync.replicas ({}) is above default.replication.factor ({}): topics with that many replicas acknowledge \
-                writes with fewer copies than it asks for",
-                self.min_insync_replicas, self.default_replication_factor
-            ));
-        }
-        if self.group_min_session_timeout_ms > self.group_max_session_timeout_ms {
-            found.push(format!(
-                "group.min.session.timeout.ms ({}) is above group.max.session.timeout.ms ({}): no consumer can join a group",
-                self.group_min_session_timeout_ms, self.group_max_session_timeout_ms
-            ));
-        }
-        found
-    }
-
     /// A full batch and one more request. With less free space, a node refuses records.
     pub(crate) const fn max_entry_bytes(&self) -> u64 {
         (self.batch_max_bytes + self.message_max_bytes) as u64
-    }
-
-    pub(crate) const fn connection_limits(&self) -> &ConnectionLimits {
-        &self.node_options().connections
-    }
-
-    pub(crate) const fn sign_on(&self) -> &SignOnConfig {
-        &self.node_options().sign_on
-    }
-
-    pub(crate) const fn credentials(&self) -> &super::credentials::Credentials {
-        &self.node_options().credentials
-    }
-
-    pub(crate) const fn takes_kafka_variables(&self) -> bool {
-        self.node_options().takes_kafka_variables
-    }
-
-    /// Checks properties that depend on each other.
-    pub(super) fn check(&self) -> Result<(), String> {
-        self.connection_limits().check()?;
-        if self.election_timeout_ms < 3 * self.heartbeat_interval_ms {
-            return Err(format!(
-                "helix.election.timeout.ms ({}) must be at least three times helix.heartbeat.interval.ms ({})",
-                self.election_timeout_ms, self.heartbeat_interval_ms
-            ));
-        }
-        let has_files = self.peer_keystore.is_some() && self.peer_truststore.is_some();
-        let has_any = self.peer_keystore.is_some() || self.peer_truststore.is_some();
-        match self.peer_security {
-            PeerSecurity::Plain if has_any => {
-                return Err(
-                    "helix.peer.ssl.* encrypts nothing while helix.peer.security is plain: set that to tls"
-                        .to_owned(),
-                );
-            }
-            PeerSecurity::Both | PeerSecurity::Tls if !has_files => {
-                return Err("helix.peer.security needs helix.peer.ssl.keystore.location and helix.peer.ssl.truststore.location".to_owned());
-            }
-            _ => {}
-        }
-        if self.console_open && self.authorizer.is_on() {
-            return Err("helix.console.open asks for no login, but authorizer.class.name needs to know each user: set only one of them".to_owned());
-        }
-        if self.console_open && self.sign_on().is_on() {
-            return Err("helix.console.open asks for no login, but helix.console.oidc.issuer does: set only one of them".to_owned());
-        }
-        let has_authorizer = self.authorizer.is_on();
-        self.sign_on().check(has_authorizer, has_authorizer && !self.allow_everyone_if_no_acl_found)?;
-        if !self.authorizer.is_on() && !self.super_users.is_empty() {
-            return Err(
-                "super.users restricts nobody without authorizer.class.name: name an authorizer. To turn ACLs off, \
-                 remove super.users too"
-                    .to_owned(),
-            );
-        }
-        if self.authorizer.is_on()
-            && self.authorizer_mode == AuthorizerMode::Enforce
-            && self.super_users.contains(&Principal::default())
-        {
-            return Err("super.users contains User:ANONYMOUS, so clients without a login could do anything: remove it, or set \
-                        helix.authorizer.mode=report"
-                .to_owned());
-        }
-        Ok(())
     }
 }
 
@@ -1150,13 +707,6 @@ mod tests {
                 _ => i64::MAX,
             };
             assert!(property.range.as_ref().is_none_or(|range| *range.end() <= most), "{}", property.name);
-        }
-    }
-
-    #[test]
-    fn every_exception_names_a_property() {
-        for (name, _) in KAFKA_KINDS {
-            assert!(find(name).is_some(), "{name}");
         }
     }
 }

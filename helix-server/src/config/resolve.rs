@@ -108,9 +108,9 @@ impl Gathered {
             ..Reader::default()
         };
         reader.raw.image_data_dir = overridden_by_file(&given, "data-dir").map(PathBuf::from);
-        reader.broker.node_options_mut().takes_kafka_variables = takes_kafka_variables;
-        reader.broker.node_options_mut().secondary_dirs = translated.secondary_dirs;
-        reader.broker.node_options_mut().credentials = translated.credentials;
+        reader.raw.takes_kafka_variables = takes_kafka_variables;
+        reader.raw.secondary_dirs = translated.secondary_dirs;
+        reader.raw.credentials = translated.credentials;
         reader.raw.listeners = translated.listeners;
         reader.raw.listener_name = translated.listener_name;
         for given in &given {
@@ -135,7 +135,7 @@ impl Gathered {
 fn drop_dormant_users(config: &mut ServerConfig, is_new_node: bool) {
     // No file of Kafka's names a users file. So this one may be a copy from an older node, for a restore.
     let may_be_older = config.broker.users_file.is_some();
-    let users = &mut config.broker.node_options_mut().credentials.jaas_users;
+    let users = &mut config.credentials.jaas_users;
     let is_first_start = is_new_node && !may_be_older;
     if users.need_mark() && !is_first_start && !config.data_dir.join(jaas_users::MARK).exists() {
         config.provenance.notes.extend(users.drop_dormant());

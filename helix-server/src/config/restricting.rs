@@ -115,10 +115,9 @@ fn of_http(config: &ServerConfig) -> Restriction<'_> {
 }
 
 fn of_sign_on(config: &ServerConfig) -> Option<Restriction<'_>> {
-    let sign_on = config.broker.sign_on();
-    sign_on.is_on().then(|| Restriction {
+    config.broker.has_sign_on().then(|| Restriction {
         what: "let only listed users or groups sign in".to_owned(),
-        standing: if sign_on.has_list() { Standing::Whole } else { Standing::Absent },
+        standing: if config.broker.has_sign_on_list() { Standing::Whole } else { Standing::Absent },
         lines: Lines::of(config, ALLOWED_GROUPS),
         open_value: String::new(),
     })

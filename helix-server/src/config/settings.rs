@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use super::address::{HostPort, Peer, parse_node_id, parse_peers};
 use super::authorizer::{AuthorizerMode, PeerSecurity};
 use super::compaction::HeadSizes;
+use super::credentials::Credentials;
 use super::error::ConfigError;
 use super::given::Given;
 use super::listeners::{ListenerConfig, SecurityProtocol};
@@ -20,6 +21,8 @@ use crate::levels::SupportedLevels;
 use crate::security::login::Mechanism;
 
 pub(super) const DEFAULT_DATA_DIR: &str = "./helix-data";
+/// The property that `--registry-listen` sets.
+pub(crate) const REGISTRY_LISTEN: &str = "helix.registry.listen";
 
 /// The configuration with which a server starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub struct ServerConfig {
     pub node_id: NodeId,
     /// `--data-dir`.
     pub data_dir: PathBuf,
+    /// The entries of `log.dirs` except the data directory.
+    pub secondary_dirs: Vec<PathBuf>,
     /// The data directory of the container image, if the configuration file has chosen the one in force.
     pub image_data_dir: Option<PathBuf>,
     /// The listeners for clients, the usual one first: those of `listeners`, or else that of `--listen` and
@@ -42,6 +47,8 @@ pub struct ServerConfig {
     pub peers: Vec<Peer>,
     /// Whether this node never founds a cluster: it has `--join` or `--cluster-id`, or `--peers` lacks it.
     pub only_joins: bool,
+    /// `--cluster-id`.
+    pub cluster_id: Option<ClusterId>,
     /// `--cluster-id-file`.
     pub cluster_id_file: Option<PathBuf>,
     /// `--http-listen`.
@@ -58,6 +65,10 @@ pub struct ServerConfig {
     pub log_format: LogFormat,
     /// The properties.
     pub broker: BrokerConfig,
+    /// The passwords in the configuration.
+    pub credentials: Credentials,
+    /// Whether the variables of Kafka's images count.
+    pub takes_kafka_variables: bool,
     /// Where the values come from.
     pub provenance: Provenance,
     /// The feature levels that this node supports. Tests lower them to get a node of an earlier release.
@@ -71,12 +82,7 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// The data directory, and then the other entries of `log.dirs`.
     pub(crate) fn log_dirs(&self) -> impl Iterator<Item = &PathBuf> {
-        [&self.data_dir].into_iter().chain(self.broker.secondary_dirs())
-    }
-
-    /// `--cluster-id`.
-    pub(crate) const fn cluster_id(&self) -> Option<ClusterId> {
-        self.broker.node_options().cluster_id
+        [&self.data_dir].into_iter().chain(&self.secondary_dirs)
     }
 
     /// Whether clients need a login or rights.
@@ -162,6 +168,9 @@ pub(super) struct RawSettings {
     /// The name of the listener of `--listen`, if `listeners` gives it one.
     pub(super) listener_name: Option<String>,
     pub(super) image_data_dir: Option<PathBuf>,
+    pub(super) secondary_dirs: Vec<PathBuf>,
+    pub(super) credentials: Credentials,
+    pub(super) takes_kafka_variables: bool,
     node_id: Option<NodeId>,
     data_dir: Option<PathBuf>,
     listen: Option<HostPort>,
@@ -292,7 +301,7 @@ pub static SETTINGS: &[Setting] = &[
             raw.cluster_id = Some(text.parse().map_err(|error: ParseClusterIdError| error.to_string())?);
             Ok(())
         },
-        show: |config| config.cluster_id().as_ref().map(ToString::to_string),
+        show: |config| config.cluster_id.as_ref().map(ToString::to_string),
     },
     Setting {
         name: "cluster-id-file",
@@ -388,10 +397,9 @@ impl RawSettings {
     /// Fills in defaults and checks how the settings fit together.
     pub(super) fn resolve(
         self,
-        mut broker: BrokerConfig,
+        broker: BrokerConfig,
         provenance: Provenance,
     ) -> Result<ServerConfig, ConfigError> {
-        broker.node_options_mut().cluster_id = self.cluster_id;
         let node_id = self.node_id.unwrap_or(NodeId(1));
         let listen = self.listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9092));
         let peers = self.peers.unwrap_or_default();
@@ -423,10 +431,12 @@ impl RawSettings {
             node_id,
             listeners,
             data_dir: self.data_dir.unwrap_or_else(|| DEFAULT_DATA_DIR.into()),
+            secondary_dirs: self.secondary_dirs,
             image_data_dir: self.image_data_dir,
             peer_listen,
             peer_advertise: peer_advertise.filter(|_| !peers.is_empty()),
             only_joins,
+            cluster_id: self.cluster_id,
             cluster_id_file: self.cluster_id_file,
             peers,
             http_listen: self.http_listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9644)),
@@ -436,6 +446,8 @@ impl RawSettings {
             log_level: self.log_level.unwrap_or_else(|| "info".to_owned()),
             log_format: self.log_format,
             broker,
+            credentials: self.credentials,
+            takes_kafka_variables: self.takes_kafka_variables,
             provenance,
             levels: SupportedLevels::default(),
             highest_protocol: None,

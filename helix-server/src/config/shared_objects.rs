@@ -18,12 +18,7 @@ pub(crate) fn is_enabled(of_topic: &BTreeMap<String, String>) -> bool {
 impl BrokerConfig {
     /// How long a shared object gathers batches.
     pub(crate) fn shared_object_linger(&self) -> Duration {
-        Duration::from_millis(self.number("helix.shared.object.linger.ms") as u64)
-    }
-
-    /// A smaller object is not uploaded.
-    pub(crate) fn shared_object_min_bytes(&self) -> usize {
-        self.number("helix.shared.object.min.bytes")
+        Duration::from_millis(self.shared_object_linger_ms.into())
     }
 
     /// The memory for shared objects that are being uploaded, or were downloaded.

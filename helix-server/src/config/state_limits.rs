@@ -10,36 +10,43 @@ pub(crate) struct Limit {
 }
 
 impl BrokerConfig {
-    fn limit(&self, property: &'static str, default_bytes: usize) -> Limit {
-        Limit { property, bytes: self.node_options().limits.get(property).copied().unwrap_or(default_bytes) }
-    }
-
     pub(crate) fn all_groups_limit(&self) -> Limit {
-        self.limit("helix.groups.total.max.bytes", self.memory_bytes)
+        Limit {
+            property: "helix.groups.total.max.bytes",
+            bytes: self.groups_total_max_bytes.unwrap_or(self.memory_bytes),
+        }
     }
 
     pub(crate) fn registry_limit(&self) -> Limit {
-        self.limit("helix.registry.max.bytes", 64 << 20)
+        Limit { property: "helix.registry.max.bytes", bytes: self.registry_max_bytes.unwrap_or(64 << 20) }
     }
 
     pub(crate) fn share_locks_limit(&self) -> Limit {
-        self.limit("helix.share.locks.max.bytes", self.memory_bytes / 4)
-    }
-
-    pub(crate) fn max_share_sessions(&self) -> usize {
-        self.number("group.share.max.share.sessions")
+        Limit {
+            property: "helix.share.locks.max.bytes",
+            bytes: self.share_locks_max_bytes.unwrap_or(self.memory_bytes / 4),
+        }
     }
 
     pub(crate) fn group_limit(&self) -> Limit {
-        self.limit("helix.group.max.bytes", self.all_groups_limit().bytes / 2)
+        Limit {
+            property: "helix.group.max.bytes",
+            bytes: self.group_max_bytes.unwrap_or(self.all_groups_limit().bytes / 2),
+        }
     }
 
     pub(crate) fn transactional_ids_limit(&self) -> Limit {
-        self.limit("helix.transactional.ids.max.bytes", self.transactional_ids_max.saturating_mul(256))
+        Limit {
+            property: "helix.transactional.ids.max.bytes",
+            bytes: self.transactional_ids_max_bytes.unwrap_or(self.transactional_ids_max.saturating_mul(256)),
+        }
     }
 
     pub(crate) fn open_transactions_limit(&self) -> Limit {
-        self.limit("helix.transactions.open.max.bytes", self.memory_bytes / 2)
+        Limit {
+            property: "helix.transactions.open.max.bytes",
+            bytes: self.transactions_open_max_bytes.unwrap_or(self.memory_bytes / 2),
+        }
     }
 }
 

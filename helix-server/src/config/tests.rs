@@ -465,6 +465,6 @@ fn a_new_cluster_of_three_has_three_replicas_unless_it_asks_for_fewer() {
 fn a_bad_value_for_share_groups_does_not_stop_an_upgrade() {
     let name = "group.share.delivery.count.limit";
     let config = resolved(&[(Source::File, name, "100")]).expect("it starts");
-    assert_eq!(config.broker.number(name), 5);
+    assert_eq!(config.broker.group_share_delivery_count_limit, 5);
     assert!(config.provenance.notes.iter().any(|it| it.is_warning && it.text.contains(name)));
 }

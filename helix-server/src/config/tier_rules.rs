@@ -4,19 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::properties::BrokerConfig;
-use super::tiering::{ENABLE, Remote, Tiering, is_enabled};
+use super::tiering::{ENABLE, Tiering, is_enabled};
 use super::topic::Draft;
 
 const MAX_SEGMENT_BYTES: usize = 32 << 20;
 
 impl BrokerConfig {
-    pub(crate) const fn remote(&self) -> &Remote {
-        &self.node_options().remote
-    }
-
     /// Uploads get this much memory, and reads from the store as much again.
     pub(crate) const fn tier_memory_bytes(&self) -> usize {
-        if self.remote().store.is_some() { self.memory_bytes / 8 } else { 0 }
+        if self.remote_store.is_some() { self.memory_bytes / 8 } else { 0 }
     }
 
     /// Local retention costs little, and a disk fills within minutes.
@@ -46,7 +42,7 @@ pub(crate) fn check(
     broker: &BrokerConfig,
     is_changed: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
-    let has_both = broker.remote().store.is_some() && Tiering::of(own, broker).is_some_and(|it| it.compacts);
+    let has_both = broker.remote_store.is_some() && Tiering::of(own, broker).is_some_and(|it| it.compacts);
     if has_both && [ENABLE, "cleanup.policy"].into_iter().any(is_changed) {
         return Err(format!(
             "a compacted topic can't be tiered: set {ENABLE}=false or cleanup.policy=delete"

@@ -1,7 +1,10 @@
 //! The settings of tiered topics and restores.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use super::kind::ConfigKind;
+use super::value::Value;
 use crate::levels::Level;
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
@@ -13,29 +16,30 @@ pub(crate) const RESTORED_FROM: &str = "helix.restored.from";
 pub(crate) const STORE_FORMS: &str = "write the store as s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
                                       gs://BUCKET/PREFIX or file:///FOLDER, without credentials";
 
-/// The properties of a node.
+/// The address of an object store, without credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Remote {
-    pub(crate) store: Option<String>,
-    pub(crate) deletion_interval_ms: u64,
-    pub(crate) upload_bytes_per_s: i64,
-}
+pub struct StoreUrl(pub(crate) String);
 
-impl Default for Remote {
-    fn default() -> Self {
-        Self { store: None, deletion_interval_ms: 3_600_000, upload_bytes_per_s: i64::MAX }
-    }
-}
+impl Value for StoreUrl {
+    const TYPE: &'static str = "a URL";
+    const KIND: ConfigKind = ConfigKind::String;
 
-/// An empty text means no store.
-pub(super) fn read_store(text: &str) -> Result<Option<String>, String> {
-    match text.split_once("://") {
-        None if text.is_empty() => return Ok(None),
-        Some(("file", path)) if path.starts_with('/') => {}
-        Some(("s3" | "az" | "gs", path)) if !path.is_empty() && !path.contains(['@', '?']) => {}
-        _ => return Err(STORE_FORMS.to_owned()),
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        match text.split_once("://") {
+            Some(("file", path)) if path.starts_with('/') => {}
+            Some(("s3" | "az" | "gs", path)) if !path.is_empty() && !path.contains(['@', '?']) => {}
+            _ => return Err(STORE_FORMS.to_owned()),
+        }
+        Ok(Self(text.to_owned()))
     }
-    Ok(Some(text.to_owned()))
+
+    fn show(&self) -> String {
+        self.0.clone()
+    }
+
+    fn means_unset(text: &str) -> bool {
+        text.is_empty()
+    }
 }
 
 /// The settings of a topic with `remote.storage.enable`.

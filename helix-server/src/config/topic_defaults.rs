@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::node_options::NodeOptions;
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
 
 /// The name of a topic configuration's default on Kafka's brokers.
@@ -29,8 +28,6 @@ impl OnBrokers {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicDefaults {
     values: BTreeMap<&'static str, String>,
-    /// They are here because `BrokerConfig` has no other field with private content.
-    pub(super) node_options: NodeOptions,
 }
 
 impl TopicDefaults {

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use super::address::HostPort;
 use super::kind::ConfigKind;
 use super::suggest;
 
@@ -103,6 +104,11 @@ pub(super) trait Value: Sized {
 
     /// Formats the value so that it can be parsed again.
     fn show(&self) -> String;
+
+    /// Whether this text unsets an optional property.
+    fn means_unset(_text: &str) -> bool {
+        false
+    }
 }
 
 fn read_integer<T: TryFrom<i64> + std::str::FromStr + Display>(
@@ -143,7 +149,7 @@ impl<T: Value> Value for Option<T> {
     const KIND: ConfigKind = T::KIND;
 
     fn read(text: &str, range: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
-        T::read(text, range).map(Some)
+        if T::means_unset(text) { Ok(None) } else { T::read(text, range).map(Some) }
     }
 
     fn show(&self) -> String {
@@ -191,6 +197,61 @@ impl Value for String {
 
     fn show(&self) -> String {
         self.clone()
+    }
+}
+
+/// A text that keeps the spaces at its ends.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verbatim(pub(crate) String);
+
+impl Value for Verbatim {
+    const TYPE: &'static str = String::TYPE;
+    const KIND: ConfigKind = String::KIND;
+
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        Ok(Self(text.to_owned()))
+    }
+
+    fn show(&self) -> String {
+        self.0.clone()
+    }
+}
+
+/// A text that a command leaves in the cluster's configuration, to read it again later.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remark(String);
+
+impl Value for Remark {
+    const TYPE: &'static str = "text";
+    const KIND: ConfigKind = ConfigKind::String;
+
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        Ok(Self(text.to_owned()))
+    }
+
+    fn show(&self) -> String {
+        self.0.clone()
+    }
+
+    fn means_unset(text: &str) -> bool {
+        text.is_empty()
+    }
+}
+
+impl Value for HostPort {
+    const TYPE: &'static str = "HOST:PORT";
+    const KIND: ConfigKind = ConfigKind::String;
+
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        text.trim().parse::<Self>().map_err(|error| error.to_string())
+    }
+
+    fn show(&self) -> String {
+        self.to_string()
+    }
+
+    fn means_unset(text: &str) -> bool {
+        ["", NOT_SET].contains(&text.trim())
     }
 }
 

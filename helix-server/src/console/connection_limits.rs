@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::refusal::Refusal;
 use super::{Console, question};
-use crate::config::connection_limits::ConnectionLimits;
+use crate::config::BrokerConfig;
 use crate::ops::http::{Caller, Origin};
 
 /// Why an address may have no connection.
@@ -26,10 +26,10 @@ enum Ban {
 
 impl Console {
     /// Reads the limits in force: those of the node's file, until the node has joined its cluster.
-    pub(super) fn connection_limits<T>(&self, read: impl FnOnce(&ConnectionLimits) -> T) -> T {
+    pub(super) fn connection_limits<T>(&self, read: impl FnOnce(&BrokerConfig) -> T) -> T {
         match self.services.get().and_then(Weak::upgrade) {
             Some(services) => read(services.broker.connection_limits(&services.broker.config())),
-            None => read(self.config.broker.connection_limits()),
+            None => read(&self.config.broker),
         }
     }
 
@@ -53,13 +53,16 @@ impl Console {
         let image = self.services.get().and_then(Weak::upgrade).map(|it| it.broker.image());
         let quotas = image.as_ref().map(|it| it.quotas()).filter(|it| it.bans(&address.to_string()));
         let by_quota = quotas.map(|it| if it.names(address) { Ban::Named } else { Ban::Unlisted });
-        let Some(limits) = self.connection_limits(|it| it.shuts_out().then(|| it.clone())) else {
+        let bans = self.connection_limits(|it| {
+            it.bans_addresses().then(|| (it.max_connections_per_ip, it.max_connections_overrides.clone()))
+        });
+        let Some((per_ip, overrides)) = bans else {
             return by_quota;
         };
-        let own = self.address_limits.lock().await.own(address, &limits).await;
+        let own = self.address_limits.lock().await.own(address, &overrides).await;
         match own {
             Some(0) => Some(Ban::Named),
-            None if limits.per_ip == 0 => by_quota.or(Some(Ban::Unlisted)),
+            None if per_ip == 0 => by_quota.or(Some(Ban::Unlisted)),
             _ => by_quota,
         }
     }

@@ -192,7 +192,7 @@ impl Console {
                 (from.ip().to_canonical(), user.chars().take(MAX_LOGGED_NAME).collect::<String>());
             tracing::warn!(%host, user, listener = "HTTP", reason, suppressed, "login refused");
         }
-        let delay_ms = self.connection_limits(|limits| limits.login_delay_ms);
+        let delay_ms = self.connection_limits(|limits| limits.failed_login_delay_ms);
         tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
     }
 

@@ -125,7 +125,7 @@ impl Console {
             open_addresses,
             origin_check: OriginCheck::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
-            sign_on: SignOn::of(config.broker.sign_on(), config.broker.memory_bytes),
+            sign_on: SignOn::of(&config.broker),
             readers: Readers::new(
                 Registry::for_console(&config.broker).with_env(env),
                 config.broker.memory_bytes,

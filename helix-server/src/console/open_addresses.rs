@@ -22,7 +22,7 @@ impl OpenAddresses {
         match &config.broker {
             broker if broker.console_open => Self::All,
             // A load balancer may well reach the node on the address of an open listener.
-            broker if broker.sign_on().is_on() => Self::None,
+            broker if broker.has_sign_on() => Self::None,
             _ => Self::of_listeners(config, bound),
         }
     }

@@ -18,7 +18,8 @@ use super::shared_sessions::{self, SharedSessions};
 use super::turns::Turns;
 use super::{Console, assets};
 use crate::broker::Broker;
-use crate::config::sign_on::{SafeUrl, SignOnConfig};
+use crate::config::BrokerConfig;
+use crate::config::sign_on::SafeUrl;
 use crate::controller::console_sessions::{SessionChange, SessionKey};
 use crate::ops::http::{Caller, Origin};
 use crate::security::oidc::attempt::{Attempt, random_secret};
@@ -52,13 +53,13 @@ pub(super) struct SignedOut {
 }
 
 impl SignOn {
-    pub(super) fn of(config: &SignOnConfig, memory_bytes: usize) -> Option<Self> {
+    pub(super) fn of(config: &BrokerConfig) -> Option<Self> {
         // A load balancer may end TLS, so the address that browsers use decides.
-        let has_tls = config.console_url.as_ref().is_some_and(SafeUrl::has_tls);
+        let has_tls = config.oidc_console_url.as_ref().is_some_and(SafeUrl::has_tls);
         Some(Self {
             provider: Provider::of(config)?,
             sessions: SharedSessions::default(),
-            redemptions: Turns::new(memory_bytes),
+            redemptions: Turns::new(config.memory_bytes),
             attempt_cookie: Cookie::lax("helix-sign-in", has_tls),
             // The callback has to see it. Other sites can still cause no call: see `OriginCheck`.
             session_cookie: Cookie::lax("helix-session", has_tls),
@@ -89,7 +90,7 @@ impl SignOn {
     }
 
     fn cookies(&self, session_id: &str, id_token: &str) -> Vec<HeaderValue> {
-        let lifetime = Duration::from_millis(self.provider.config.session_ms.unsigned_abs());
+        let lifetime = Duration::from_millis(self.provider.config.oidc_session_ms.unsigned_abs());
         let is_token = id_token.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
         let hint = match is_token && id_token.len() <= MAX_HINT_BYTES {
             true => self.hint_cookie.set(id_token, lifetime),
@@ -183,7 +184,7 @@ impl Console {
         drop(turn);
         let principal = self.admit(&identity)?;
         let (session_id, now_ms) = (random_secret(), self.env.unix_ms());
-        let (key, expires_ms) = (session_key(&session_id), now_ms + sign_on.provider.config.session_ms);
+        let (key, expires_ms) = (session_key(&session_id), now_ms + sign_on.provider.config.oidc_session_ms);
         let (broker, begin) =
             (&self.services()?.broker, SessionChange::Begin { key, identity, now_ms, expires_ms });
         // No later logout could end the session whose cookie this one replaces.

@@ -80,7 +80,9 @@ pub(crate) fn own_configs<'a>(
     if topic.is_registry() {
         configs.to_mut().insert("helix.write.durability".to_owned(), "fsync".to_owned());
     }
-    if let Some(count) = broker.transactions_min_isr().filter(|_| topic.topic_id == TRANSACTIONS_TOPIC_ID) {
+    if let Some(count) =
+        broker.transaction_state_log_min_isr.filter(|_| topic.topic_id == TRANSACTIONS_TOPIC_ID)
+    {
         configs.to_mut().entry("min.insync.replicas".to_owned()).or_insert(count.to_string());
     }
     configs

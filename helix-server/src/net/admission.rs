@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::config::connection_limits::ConnectionLimits;
+use crate::config::BrokerConfig;
 use crate::security::address_limits::AddressLimits;
 
 type Counts = Arc<Mutex<HashMap<IpAddr, usize>>>;
@@ -34,12 +34,8 @@ impl Drop for Admitted {
 
 impl Admission {
     /// Fails with the limit of the address.
-    pub(super) async fn admit(
-        &mut self,
-        address: IpAddr,
-        limits: &ConnectionLimits,
-    ) -> Result<Admitted, usize> {
-        let limit = self.limits.of(address, limits).await;
+    pub(super) async fn admit(&mut self, address: IpAddr, config: &BrokerConfig) -> Result<Admitted, usize> {
+        let limit = self.limits.of(address, config).await;
         let mut open = self.open.lock();
         if open.get(&address).copied().unwrap_or(0) >= limit {
             return Err(limit);

@@ -60,7 +60,7 @@ pub(super) async fn announce(
     let addresses = serde_json::json!({
         "http": url(&config.http_listen),
         "kafka": kafka.to_string(),
-        "registry": config.broker.registry_listen().map(url),
+        "registry": config.broker.registry_listen.as_ref().map(url),
     });
     if let Err(error) = writeln!(io::stdout(), "{addresses}") {
         tracing::warn!(%error, %addresses, "cannot print the addresses");

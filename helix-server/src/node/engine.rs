@@ -261,8 +261,12 @@ fn reconciler(
 
 fn tier(parts: &Parts, dirs: &Arc<LogDirs>, founded: &FoundedCluster, cluster: &ClusterLink) -> Arc<Tier> {
     let (env, config) = (parts.env.clone(), &parts.config.broker);
-    let remote =
-        Remote::new(env.clone(), config.remote().store.clone(), founded.cluster, Arc::clone(&parts.image));
+    let remote = Remote::new(
+        env.clone(),
+        config.remote_store.clone().map(|url| url.0),
+        founded.cluster,
+        Arc::clone(&parts.image),
+    );
     Arc::new(Tier {
         reader: Reader::new(env.clone(), Arc::clone(&remote), config.tier_memory_bytes()),
         config: Arc::clone(&parts.live),

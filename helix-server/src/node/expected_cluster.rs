@@ -26,7 +26,7 @@ pub(super) fn forbids_founding(config: &ServerConfig) -> bool {
 
 /// Why a blank node founds no cluster, and what the operator can do.
 pub(super) fn advice_for_blank(config: &ServerConfig) -> Option<String> {
-    let (source, cluster, remedy) = match (config.cluster_id(), remembered(config)) {
+    let (source, cluster, remedy) = match (config.cluster_id, remembered(config)) {
         (Some(cluster), _) => ("--cluster-id".to_owned(), cluster.to_string(), "remove that setting"),
         (None, Some((path, text))) => (path.display().to_string(), text, "delete that file"),
         (None, None) => return None,
@@ -83,7 +83,7 @@ fn resolved(path: &Path) -> PathBuf {
 }
 
 fn mismatch(config: &ServerConfig, stored: ClusterId) -> Option<String> {
-    if let Some(wanted) = config.cluster_id() {
+    if let Some(wanted) = config.cluster_id {
         return (wanted != stored).then(|| {
             format!(
                 "--cluster-id is {wanted}, but the data directory belongs to cluster {stored}: check both"

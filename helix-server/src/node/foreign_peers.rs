@@ -21,7 +21,7 @@ pub(super) struct ForeignPeers {
 impl ForeignPeers {
     pub(super) fn new(config: &ServerConfig) -> Self {
         let only_joins = config.peers.iter().all(|peer| peer.node != config.node_id);
-        Self { is_certain: config.cluster_id().is_some(), only_joins, clusters: Mutex::default() }
+        Self { is_certain: config.cluster_id.is_some(), only_joins, clusters: Mutex::default() }
     }
 
     /// Takes the state of the connection to a node of `--peers`.

@@ -92,7 +92,7 @@ pub(super) async fn join(
     let mut search = founding::Search::new(&peers, &configured_nodes);
     search.only_joins =
         parts.config.only_joins || has_adopted || expected_cluster::forbids_founding(&parts.config);
-    search.wanted = parts.config.cluster_id().or(storage.unconfirmed.cluster());
+    search.wanted = parts.config.cluster_id.or(storage.unconfirmed.cluster());
     search.obstacle = parts.obstacle.clone();
     search.patience = FOUNDING_PATIENCE;
     let founded = search.run(&parts.env, &mut storage.state, &mut founding_events).await?;

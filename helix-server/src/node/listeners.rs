@@ -106,7 +106,7 @@ impl TcpListeners {
         Ok(Self {
             kafka,
             http: Some(listen_at(&mut config.http_listen, "--http-listen").await?),
-            registry: match config.broker.registry_listen_mut() {
+            registry: match &mut config.broker.registry_listen {
                 Some(address) => Some(listen_at(address, "--registry-listen").await?),
                 None => None,
             },

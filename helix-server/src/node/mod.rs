@@ -321,8 +321,8 @@ pub fn check_files(env: &Env, config: &ServerConfig) -> Result<Vec<String>, Secu
 /// # Errors
 /// If an object can't be written, read, listed or deleted, or the store ignores conditional writes.
 pub fn check_store(env: &Env, config: &ServerConfig) -> std::io::Result<()> {
-    let Some(url) = &config.broker.remote().store else { return Ok(()) };
-    crate::tier::remote::check(env, url)
+    let Some(url) = &config.broker.remote_store else { return Ok(()) };
+    crate::tier::remote::check(env, &url.0)
         .map_err(|why| std::io::Error::other(format!("--remote-store: {why}")))
 }
 
@@ -410,7 +410,7 @@ fn serve_health(
         metrics_access: console.metrics_access(),
         console: console.without_banned(console.router()),
     };
-    let registry = parts.config.broker.registry_listen().map(|_| {
+    let registry = parts.config.broker.registry_listen.as_ref().map(|_| {
         let open = OpenAddresses::of_listeners(&parts.config, |listener| listeners.kafka_addresses(listener));
         listeners.serve_registry(console.registry_router(open), console.security(), stopped.clone())
     });

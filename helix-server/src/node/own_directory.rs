@@ -92,8 +92,8 @@ pub(super) fn note_choice(config: &ServerConfig) -> io::Result<()> {
 /// only the state looks like one of an earlier release.
 pub(super) fn note_first_start(config: &ServerConfig) -> io::Result<()> {
     for (name, is_needed) in [
-        (kafka_volume::MARK, config.broker.takes_kafka_variables()),
-        (jaas_users::MARK, config.broker.credentials().jaas_users.need_mark()),
+        (kafka_volume::MARK, config.takes_kafka_variables),
+        (jaas_users::MARK, config.credentials.jaas_users.need_mark()),
     ] {
         let mark = config.data_dir.join(name);
         if is_needed && !mark.exists() {

@@ -60,7 +60,7 @@ impl Scrubber {
     }
 
     fn bytes_per_tick(&self) -> f64 {
-        let Ok(interval_ms) = u64::try_from(self.config.get().scrub_interval_ms()) else { return 0.0 };
+        let Ok(interval_ms) = u64::try_from(self.config.get().wal_scrub_interval_ms) else { return 0.0 };
         let log = self.wal.stats();
         log.disk_bytes.saturating_sub(log.spare_bytes) as f64
             * TICK.div_duration_f64(Duration::from_millis(interval_ms).max(TICK))

@@ -66,7 +66,7 @@ impl<'a> Survey<'a> {
         };
         let mut settings = Settings {
             node: config.node_id,
-            lost: config.broker.lost_dirs(),
+            lost: &config.broker.lost_dirs.0,
             replaces_disk: config.replace_disk == DiskReplacement::Now,
             has_peers: config.peers.iter().any(|peer| peer.node != config.node_id),
         };
@@ -81,7 +81,7 @@ impl<'a> Survey<'a> {
     }
 
     fn look(&mut self) -> io::Result<Vec<(PathBuf, Found)>> {
-        let paths = self.config.broker.secondary_dirs().iter().map(|path| absolute(path));
+        let paths = self.config.secondary_dirs.iter().map(|path| absolute(path));
         let paths = Vec::from_iter(paths.filter(|path| !self.hung.contains(path)));
         let looks = unless_hung(paths.iter().cloned().map(|path| {
             (self.env.of_directory(&path), move |env: &Env| {

@@ -36,11 +36,11 @@ impl OriginCheck {
         let own_peer = config.peers.iter().filter(|peer| peer.node == config.node_id);
         let names = listeners
             .chain([&config.http_listen.host])
-            .chain(config.broker.registry_listen().map(|it| &it.host))
+            .chain(config.broker.registry_listen.as_ref().map(|it| &it.host))
             .chain(own_peer.map(|peer| &peer.address.host))
             .map(String::as_str)
             .chain(config.broker.console_hosts.iter())
-            .chain(config.broker.sign_on().console_url.as_ref().and_then(|it| it.url.host_str()));
+            .chain(config.broker.oidc_console_url.as_ref().and_then(|it| it.url.host_str()));
         Self::new(names)
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
-use crate::config::connection_limits::ConnectionLimits;
+use crate::config::BrokerConfig;
+use crate::config::connection_limits::HostLimits;
 use crate::security::host;
 
 /// New connections wait meanwhile.
@@ -22,16 +23,14 @@ pub(crate) struct AddressLimits {
 }
 
 impl AddressLimits {
-    pub(crate) async fn of(&mut self, address: IpAddr, limits: &ConnectionLimits) -> usize {
-        self.own(address, limits).await.unwrap_or(limits.per_ip)
+    pub(crate) async fn of(&mut self, address: IpAddr, config: &BrokerConfig) -> usize {
+        self.own(address, &config.max_connections_overrides).await.unwrap_or(config.max_connections_per_ip)
     }
 
     /// The limit of an address that the overrides name.
-    pub(crate) async fn own(&mut self, address: IpAddr, limits: &ConnectionLimits) -> Option<usize> {
-        if self.resolved.0 != limits.overrides
-            || self.resolved.1.is_some_and(|at| at.elapsed() > LOOK_UP_AGAIN)
-        {
-            self.resolve(&limits.overrides).await;
+    pub(crate) async fn own(&mut self, address: IpAddr, overrides: &HostLimits) -> Option<usize> {
+        if self.resolved.0 != overrides.0 || self.resolved.1.is_some_and(|at| at.elapsed() > LOOK_UP_AGAIN) {
+            self.resolve(&overrides.0).await;
         }
         self.overrides.get(&address).copied()
     }

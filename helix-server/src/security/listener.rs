@@ -88,7 +88,7 @@ impl Security {
     /// # Errors
     /// If one can't be read or used.
     pub fn open(config: &ServerConfig, now_s: u64) -> Result<Self, SecurityError> {
-        let credentials = config.broker.credentials();
+        let credentials = &config.credentials;
         let users = UserDirectory::open(config.broker.users_file.as_deref())?;
         let users = Arc::new(users.with_plain_names(credentials.jaas_users.names()));
         let listeners = config.listeners.iter().map(|listener| {
@@ -114,7 +114,7 @@ impl Security {
         let has_others = config.peers.iter().any(|peer| peer.node != config.node_id);
         let own = config.peer_advertise.as_ref().filter(|own| has_others && !own.is_unspecified());
         let host = own.map(|own| own.host.as_str());
-        let peers = PeerTls::open_for(&config.broker, host, now_s);
+        let peers = PeerTls::open(config, host, now_s);
         let peers = peers.map_err(|source| SecurityError::Tls { listener: PEERS.to_owned(), source })?;
         let http = config
             .broker
@@ -148,7 +148,7 @@ impl Security {
     /// A disk that has joined an existing cluster can't know whether that has ignored the users of
     /// `sasl.jaas.config`. So they need the opt-in there.
     pub(crate) fn drop_dormant_users(&self, config: &ServerConfig) {
-        let mut users = config.broker.credentials().jaas_users.clone();
+        let mut users = config.credentials.jaas_users.clone();
         users.drop_dormant().iter().for_each(|note| warn!("{}", note.text));
         for listener in self.listeners.iter().filter(|it| !users.is_opted_in(&it.name)) {
             listener.users.drop_plain_users();

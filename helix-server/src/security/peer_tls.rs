@@ -8,7 +8,7 @@ use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 
 use super::tls::{self, Contents, Followed, TlsError, client_config, server_config};
 use super::{certificate_advice, pem};
-use crate::config::BrokerConfig;
+use crate::config;
 use crate::config::authorizer::PeerSecurity;
 use crate::config::listeners::{ClientAuth, TlsFiles};
 
@@ -27,20 +27,18 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// Reads the files; `None` if nodes use no TLS.
+    /// Reads the files; `None` if nodes use no TLS. The certificate has to name `host`, under which others
+    /// reach this node.
     ///
     /// # Errors
     /// If a file can't be read or used.
-    pub fn open(config: &BrokerConfig, now_s: u64) -> Result<Option<Self>, TlsError> {
-        Self::open_for(config, None, now_s)
-    }
-
-    /// The same for a node that others reach under this host, which its certificate has to name.
-    ///
-    /// # Errors
-    /// As [`Self::open`].
-    pub fn open_for(config: &BrokerConfig, host: Option<&str>, now_s: u64) -> Result<Option<Self>, TlsError> {
-        let (Some(key_store), Some(trust_store)) = (&config.peer_keystore, &config.peer_truststore) else {
+    pub fn open(
+        config: &config::ServerConfig,
+        host: Option<&str>,
+        now_s: u64,
+    ) -> Result<Option<Self>, TlsError> {
+        let broker = &config.broker;
+        let (Some(key_store), Some(trust_store)) = (&broker.peer_keystore, &broker.peer_truststore) else {
             return Ok(None);
         };
         let files = TlsFiles {
@@ -52,14 +50,14 @@ impl PeerTls {
         let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
         let configs = Followed::open(
             files,
-            config.credentials().of_peers.clone(),
+            config.credentials.of_peers.clone(),
             now_s,
             move |files, contents, now_s| {
                 let configs = make(files, contents, now_s)?;
                 check_as_others_do(files, contents, name.as_ref(), now_s).map(|()| configs)
             },
         )?;
-        Ok(Some(Self { security: config.peer_security, configs }))
+        Ok(Some(Self { security: broker.peer_security, configs }))
     }
 
     /// Whether connections without encryption are accepted and opened too.

@@ -20,7 +20,7 @@ const RECHECK: Duration = Duration::from_secs(60);
 /// Checks each partition once in an interval of object deletion. Runs until it is dropped.
 pub(super) async fn run(tier: &Tier) {
     let (interval, mut due) =
-        (Duration::from_millis(tier.config.get().remote().deletion_interval_ms), Instant::now());
+        (Duration::from_millis(tier.config.get().remote_sweep_interval_ms), Instant::now());
     loop {
         sleep(interval.min(RECHECK)).await;
         let is_due = Instant::now() >= due && tier.is_proven();

@@ -20,7 +20,7 @@ pub(crate) fn prefix(cluster: ClusterId, address: u32) -> String {
 
 /// Runs until it is dropped.
 pub(super) async fn run(tier: &Tier) {
-    let interval = Duration::from_millis(tier.config.get().remote().deletion_interval_ms);
+    let interval = Duration::from_millis(tier.config.get().remote_sweep_interval_ms);
     let pause = marks::pause_for(interval).max(MIN_PAUSE);
     loop {
         let own = tier.health().stores.own.clone();

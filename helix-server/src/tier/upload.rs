@@ -150,7 +150,7 @@ async fn reserve(Replica { shared, .. }: &Replica, bytes: u64) -> Permit {
 /// Waits for the time that the previous upload takes at the current limit.
 async fn throttle(replica: &Replica, bytes: u64) {
     let mut last = replica.shared.throttle.lock().await;
-    while let Ok(rate @ 1..) = u64::try_from(replica.tier.config.get().remote().upload_bytes_per_s)
+    while let Ok(rate @ 1..) = u64::try_from(replica.tier.config.get().upload_rate)
         && let left = Duration::from_millis(last.1 * 1000 / rate).saturating_sub(last.0.elapsed())
         && !left.is_zero()
     {

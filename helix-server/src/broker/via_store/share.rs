@@ -60,7 +60,7 @@ fn close_due(broker: &Broker, linger: Duration) -> Option<(u64, Layout)> {
 }
 
 async fn share_round(broker: &Broker, layout: Layout) -> Outcome {
-    if layout.bytes() < broker.config().shared_object_min_bytes() {
+    if layout.bytes() < broker.config().shared_object_min_bytes {
         return Outcome::Bypassed(Bypass::TooSmall);
     }
     share(broker, layout).await

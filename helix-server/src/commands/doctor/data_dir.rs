@@ -36,12 +36,8 @@ pub(super) fn check_secondary(config: &ServerConfig) -> Vec<Finding> {
     let is_online = |path: &&PathBuf| {
         offline.iter().all(|it| std::path::absolute(path).is_ok_and(|path| path != it.path))
     };
-    let online = config
-        .broker
-        .secondary_dirs()
-        .iter()
-        .filter(is_online)
-        .flat_map(|path| check_disk(path, &config.broker));
+    let online =
+        config.secondary_dirs.iter().filter(is_online).flat_map(|path| check_disk(path, &config.broker));
     let advice = |id| format!("mount it; or replace its disk, and set helix.log.dirs.lost={id}");
     online
         .chain(offline.iter().map(|it| Finding::problem(DIRECTORY, it.to_string(), advice(it.id))))

@@ -20,7 +20,7 @@ pub(super) fn check(config: &ServerConfig, running: Option<u32>, proc: &Path) ->
     let used: Vec<(IpAddr, u16)> = tables.iter().flat_map(|table| listening(table)).collect();
     let wanted = config.listeners.iter().map(|listener| &listener.listen);
     let wanted =
-        wanted.chain(&config.peer_listen).chain([&config.http_listen]).chain(config.broker.registry_listen());
+        wanted.chain(&config.peer_listen).chain([&config.http_listen]).chain(&config.broker.registry_listen);
     wanted.map(|address| judge(address, &used)).collect()
 }
 

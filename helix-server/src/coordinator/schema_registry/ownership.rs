@@ -113,7 +113,7 @@ impl SchemaRegistry {
             return Err(not_permitted(
                 "the topic _schemas is a mirror: stop the old registry, and run `helix-server mirror promote _schemas`",
             ));
-        } else if broker.config().remote().store.is_some()
+        } else if broker.config().remote_store.is_some()
             && Tiering::of(&topic.configs, &broker.config()).is_some()
         {
             return Err(not_permitted(

@@ -104,7 +104,7 @@ impl Shares {
     }
 
     fn admits_session(&self, group: &str, sessions: usize) -> bool {
-        let is_full = sessions >= self.groups.broker().config().max_share_sessions();
+        let is_full = sessions >= self.groups.broker().config().group_share_max_share_sessions;
         if is_full && self.refusals.admit().is_some() {
             tracing::warn!(sessions, "refused a share session: raise group.share.max.share.sessions");
         }

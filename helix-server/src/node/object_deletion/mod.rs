@@ -45,7 +45,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     if !broker.tier().remote.exists() {
         return;
     }
-    let interval = Duration::from_millis(broker.config().remote().deletion_interval_ms);
+    let interval = Duration::from_millis(broker.config().remote_sweep_interval_ms);
     join(delete_history(&broker, interval), shared::run(&broker, interval)).await;
 }
 

@@ -22,30 +22,32 @@ pub(crate) struct Rules<'a> {
 
 pub(crate) fn principal(identity: &Identity, rules: &Rules<'_>) -> Result<Principal, String> {
     let config = rules.config;
-    if identity.meaning != config.sign_on().meaning() {
+    if identity.meaning != config.sign_on_meaning() {
         return Err("the settings of the single sign-on have changed: sign in again".to_owned());
     }
     check_admitted(identity, rules)?;
     check_groups_are_known(identity, rules)?;
-    let (sign_on, user) = (config.sign_on(), &identity.user);
-    let prefix = if sign_on.shares_local_users { "" } else { USER_PREFIX };
+    let user = &identity.user;
+    let prefix = if config.oidc_local_users { "" } else { USER_PREFIX };
     let principal = Principal::user(&format!("{prefix}{user}"));
     if principal == Principal::default() || principal.name() == "*" {
         return Err(format!("the name {user:?} is reserved"));
     }
-    if !sign_on.shares_local_users && rules.local_users.contains(principal.name()) {
+    if !config.oidc_local_users && rules.local_users.contains(principal.name()) {
         return Err(format!("a local user has the name {:?}: delete that user", principal.name()));
     }
-    let groups = identity.groups.iter().filter(|_| sign_on.has_group_acls);
+    let groups = identity.groups.iter().filter(|_| config.oidc_group_acls);
     Ok(principal.in_groups(groups.map(String::as_str)))
 }
 
 fn check_admitted(Identity { user, groups, .. }: &Identity, rules: &Rules<'_>) -> Result<(), String> {
-    let (config, sign_on) = (rules.config, rules.config.sign_on());
-    if sign_on.allowed_users.contains(user) || groups.iter().any(|it| sign_on.allowed_groups.contains(it)) {
+    let config = rules.config;
+    if config.oidc_allowed_users.contains(user)
+        || groups.iter().any(|it| config.oidc_allowed_groups.contains(it))
+    {
         return Ok(());
     }
-    if sign_on.has_list() {
+    if config.has_sign_on_list() {
         return Err(format!(
             "{user:?} is not admitted: ask an administrator for a place in helix.console.oidc.allowed.users, \
              or in a group of helix.console.oidc.allowed.groups"
@@ -64,14 +66,14 @@ fn check_admitted(Identity { user, groups, .. }: &Identity, rules: &Rules<'_>) -
 
 /// A forgotten scope must not free everyone from the denials for their groups.
 fn check_groups_are_known(identity: &Identity, rules: &Rules<'_>) -> Result<(), String> {
-    let sign_on = rules.config.sign_on();
+    let config = rules.config;
     let denies_group =
         |acl: &Acl| acl.permission == Permission::Deny && acl.principal.starts_with(GROUP_TYPE);
-    if sign_on.has_group_acls && !identity.has_groups_claim && rules.acls.iter().any(denies_group) {
+    if config.oidc_group_acls && !identity.has_groups_claim && rules.acls.iter().any(denies_group) {
         return Err(format!(
             "ACLs deny something to groups, but the provider has sent no claim {}: see \
              helix.console.oidc.scopes, or put the user into a group",
-            sign_on.groups_claim
+            config.oidc_groups_claim
         ));
     }
     Ok(())

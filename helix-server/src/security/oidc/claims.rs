@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::config::sign_on::SignOnConfig;
+use crate::config::BrokerConfig;
 
 /// As for `sub` in OpenID Connect Core.
 const MAX_NAME_BYTES: usize = 255;
@@ -18,7 +18,7 @@ pub(crate) struct Identity {
     pub(crate) groups: Vec<String>,
     /// Providers leave the claim out for a user without groups, but also if a scope is missing.
     pub(crate) has_groups_claim: bool,
-    /// See [`SignOnConfig::meaning`].
+    /// See [`BrokerConfig::sign_on_meaning`].
     pub(crate) meaning: [u8; 32],
 }
 
@@ -31,16 +31,17 @@ fn texts(value: &Value) -> Option<Vec<&str>> {
 }
 
 /// The checks of OpenID Connect Core, section 3.1.3.7, that a token for a Kafka listener doesn't get.
-pub(super) fn check_id_token(claims: &Value, config: &SignOnConfig, nonce: &str) -> Result<(), String> {
-    let is_trusted =
-        |audience: &&str| *audience == config.client_id || config.trusted_audiences.contains(audience);
+pub(super) fn check_id_token(claims: &Value, config: &BrokerConfig, nonce: &str) -> Result<(), String> {
+    let is_trusted = |audience: &&str| {
+        *audience == config.oidc_client_id || config.oidc_trusted_audiences.contains(audience)
+    };
     let audiences = texts(&claims["aud"]).ok_or("the ID token has no audience")?;
     if let Some(other) = audiences.into_iter().find(|it| !is_trusted(it)) {
         let other = format!("{other:.200}");
         return Err(format!("the ID token is also for {other:?}: see helix.console.oidc.trusted.audiences"));
     }
     let problem = match claims.get("azp") {
-        Some(party) if *party != *config.client_id => "the ID token was issued to another client",
+        Some(party) if *party != *config.oidc_client_id => "the ID token was issued to another client",
         _ if claims["nonce"] != *nonce => "the ID token has the nonce of another sign-in",
         _ if !claims["iat"].is_number() => "the ID token doesn't say when it was issued",
         _ => return Ok(()),
@@ -55,25 +56,25 @@ fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 /// Whether the ID token leaves out claims that the provider's UserInfo endpoint may have.
-pub(super) fn needs_user_info(claims: &Value, config: &SignOnConfig) -> bool {
-    let user = find(claims, &config.user_claim).and_then(Value::as_str);
-    user.is_none_or(|user| config.needs_groups_of(user) && find(claims, &config.groups_claim).is_none())
+pub(super) fn needs_user_info(claims: &Value, config: &BrokerConfig) -> bool {
+    let user = find(claims, &config.oidc_user_claim).and_then(Value::as_str);
+    user.is_none_or(|user| config.needs_groups_of(user) && find(claims, &config.oidc_groups_claim).is_none())
 }
 
 /// The claims of the ID token take precedence over the UserInfo.
 pub(super) fn identity(
     token: &Value,
     info: Option<&Value>,
-    config: &SignOnConfig,
+    config: &BrokerConfig,
 ) -> Result<Identity, String> {
     if info.is_some_and(|info| info["sub"] != token["sub"]) {
         return Err("the provider's UserInfo is about another user".to_owned());
     }
     let sources = Vec::from_iter([token].into_iter().chain(info));
-    let user = user(&sources, &config.user_claim)?;
+    let user = user(&sources, &config.oidc_user_claim)?;
     let groups = if config.needs_groups_of(&user) { groups(&sources, config)? } else { Vec::new() };
-    let has_groups_claim = sources.iter().any(|source| find(source, &config.groups_claim).is_some());
-    Ok(Identity { user, groups, has_groups_claim, meaning: config.meaning() })
+    let has_groups_claim = sources.iter().any(|source| find(source, &config.oidc_groups_claim).is_some());
+    Ok(Identity { user, groups, has_groups_claim, meaning: config.sign_on_meaning() })
 }
 
 fn user(sources: &[&Value], claim: &str) -> Result<String, String> {
@@ -98,8 +99,8 @@ fn is_plain(name: &str) -> bool {
 }
 
 /// A user whose groups are unknown is refused, because an ACL may deny something to one of them.
-fn groups(sources: &[&Value], config: &SignOnConfig) -> Result<Vec<String>, String> {
-    let claim = &config.groups_claim;
+fn groups(sources: &[&Value], config: &BrokerConfig) -> Result<Vec<String>, String> {
+    let claim = &config.oidc_groups_claim;
     let mut names = match sources.iter().find_map(|source| find(source, claim)) {
         Some(value) => texts(value).ok_or_else(|| format!("the claim {claim} is no list of names"))?,
         None if sources.iter().any(|source| source["_claim_names"].get(claim).is_some()) => {
@@ -107,7 +108,7 @@ fn groups(sources: &[&Value], config: &SignOnConfig) -> Result<Vec<String>, Stri
         }
         None => Vec::new(),
     };
-    names.retain(|name| config.has_group_acls || config.allowed_groups.contains(name));
+    names.retain(|name| config.oidc_group_acls || config.oidc_allowed_groups.contains(name));
     if names.iter().any(|name| name.contains(char::is_control)) {
         return Err(format!("a name in the claim {claim} has control characters"));
     }

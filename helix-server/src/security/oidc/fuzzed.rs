@@ -2,7 +2,8 @@
 
 use super::attempt::{self, Attempt};
 use super::{claims, discovery};
-use crate::config::sign_on::{SafeUrl, SignOnConfig};
+use crate::config::BrokerConfig;
+use crate::config::sign_on::SafeUrl;
 use crate::security::principal::Principal;
 
 /// Reads these bytes as a cookie, a query, a discovery document, and the claims of a token.
@@ -19,7 +20,7 @@ pub fn read_sign_on(bytes: &[u8]) {
     if let Ok(endpoints) = discovery::read(bytes, &issuer) {
         assert_eq!([endpoints.authorization.scheme(), endpoints.token.scheme()], ["https"; 2]);
     }
-    let config = SignOnConfig { has_group_acls: true, ..SignOnConfig::default() };
+    let config = BrokerConfig { oidc_group_acls: true, ..BrokerConfig::default() };
     let Ok(token) = serde_json::from_slice(bytes) else { return };
     drop(claims::check_id_token(&token, &config, "nonce"));
     if let Ok(identity) = claims::identity(&token, Some(&token), &config) {

@@ -15,8 +15,9 @@ use url::{Url, form_urlencoded};
 use super::attempt::{self, Attempt};
 use super::claims::{self, Identity};
 use super::discovery::{self, Endpoints};
+use crate::config::BrokerConfig;
 use crate::config::listeners::OauthConfig;
-use crate::config::sign_on::{LogoutUrl, SafeUrl, SignOnConfig};
+use crate::config::sign_on::{LogoutUrl, SafeUrl};
 use crate::security::http_client::HttpCall;
 use crate::security::jwks::TokenLogins;
 
@@ -60,7 +61,7 @@ struct Discovered {
 type Cached = (Result<Arc<Discovered>, SignInError>, Instant);
 
 pub(crate) struct Provider {
-    pub(crate) config: SignOnConfig,
+    pub(crate) config: BrokerConfig,
     issuer: SafeUrl,
     /// The scheme, host and port of the console.
     pub(crate) console_origin: String,
@@ -69,23 +70,24 @@ pub(crate) struct Provider {
 
 impl Provider {
     /// `None` without single sign-on.
-    pub(crate) fn of(config: &SignOnConfig) -> Option<Self> {
+    pub(crate) fn of(config: &BrokerConfig) -> Option<Self> {
         Some(Self {
             config: config.clone(),
-            issuer: config.issuer.clone()?,
-            console_origin: config.console_url.as_ref()?.url.origin().ascii_serialization(),
+            issuer: config.oidc_issuer.clone()?,
+            console_origin: config.oidc_console_url.as_ref()?.url.origin().ascii_serialization(),
             cached: Mutex::default(),
         })
     }
 
     /// Where the browser signs in.
     pub(crate) async fn sign_in_url(&self, attempt: &Attempt) -> Result<Url, SignInError> {
-        let others = self.config.scopes.split([' ', ',']).filter(|scope| !["", "openid"].contains(scope));
+        let others =
+            self.config.oidc_scopes.split([' ', ',']).filter(|scope| !["", "openid"].contains(scope));
         let scopes = Vec::from_iter(["openid"].into_iter().chain(others)).join(" ");
         let mut url = self.discovered().await?.endpoints.authorization.clone();
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
-            ("client_id", &self.config.client_id),
+            ("client_id", &self.config.oidc_client_id),
             ("redirect_uri", &self.callback_url()),
             ("scope", &scopes),
             ("state", &attempt.state()),
@@ -98,12 +100,12 @@ impl Provider {
 
     /// Where the browser ends its session at the provider, if that has such a place.
     pub(crate) async fn sign_out_url(&self, id_token: Option<&str>) -> Result<Option<Url>, SignInError> {
-        if let Some(LogoutUrl(address)) = &self.config.logout_url {
+        if let Some(LogoutUrl(address)) = &self.config.oidc_logout_url {
             return Ok(Some(address.url.clone()));
         }
         let Some(mut url) = self.discovered().await?.endpoints.end_session.clone() else { return Ok(None) };
         url.query_pairs_mut()
-            .append_pair("client_id", &self.config.client_id)
+            .append_pair("client_id", &self.config.oidc_client_id)
             .append_pair("post_logout_redirect_uri", &format!("{}/", self.console_origin))
             .extend_pairs(id_token.map(|token| ("id_token_hint", token)));
         Ok(Some(url))
@@ -158,7 +160,7 @@ impl Provider {
             .map_err(|reason| SignInError::Unavailable(format!("can't use {url}: {reason}")))?;
         let tokens = TokenLogins::new(OauthConfig {
             keys_url: endpoints.keys.to_string(),
-            audiences: vec![self.config.client_id.clone()],
+            audiences: vec![self.config.oidc_client_id.clone()],
             issuer: Some(self.issuer.text.clone()),
             user_claim: "sub".to_owned(),
             clock_skew_s: CLOCK_SKEW_S,
@@ -176,7 +178,7 @@ impl Provider {
         let unavailable = |reason: &dyn std::fmt::Display| {
             SignInError::Unavailable(format!("the provider's token endpoint doesn't work: {reason}"))
         };
-        let secret = self.config.read_secret().map_err(SignInError::Unavailable)?;
+        let secret = self.config.read_sign_on_secret().map_err(SignInError::Unavailable)?;
         let (authorization, form) = self.token_request(endpoints, attempt, code, secret);
         let call = HttpCall { url: endpoints.token.as_str(), authorization, ..HttpCall::default() };
         let sent = call.exchange("POST", "application/x-www-form-urlencoded", form, MAX_RESPONSE_BYTES);
@@ -210,7 +212,7 @@ impl Provider {
         code: &str,
         secret: Option<String>,
     ) -> (Option<String>, String) {
-        let client_id = &self.config.client_id;
+        let client_id = &self.config.oidc_client_id;
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.extend_pairs([
             ("grant_type", "authorization_code"),
@@ -219,7 +221,7 @@ impl Provider {
             ("code_verifier", &attempt.verifier()),
         ]);
         match secret {
-            Some(secret) if !endpoints.wants_secret_in_form && !self.config.has_secret_in_form => {
+            Some(secret) if !endpoints.wants_secret_in_form && !self.config.oidc_secret_post => {
                 // RFC 6749 encodes both parts before it joins them.
                 let encoded =
                     |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();

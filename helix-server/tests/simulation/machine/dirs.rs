@@ -180,6 +180,7 @@ impl Machine {
     /// For its next process.
     pub(crate) fn take_properties(&mut self, of: ServerConfig) {
         self.config.broker = of.broker;
+        self.config.secondary_dirs = of.secondary_dirs;
         self.sizes.configure(&mut self.config.broker);
     }
 }
