@@ -14,7 +14,7 @@ use thiserror::Error;
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
 use crate::commands::node_address::{default_data_dir, usual_addresses};
-use crate::commands::{ClusterCommand, Request, Tool, acls};
+use crate::commands::{Tool, acls};
 use crate::config::REGISTRY_LISTEN;
 use crate::config::tiering;
 use crate::config::{ConfigErrors, Gathered, Given, ServerConfig, parse_assignment};
@@ -62,8 +62,8 @@ pub enum Command {
         /// What to ask.
         request: RecoverRequest,
     },
-    /// Ask any Kafka-compatible cluster.
-    Cluster(Box<Request>),
+    /// Run a command for operators.
+    Tool(Box<Tool>),
     /// Check this machine for a server with this configuration.
     Doctor {
         /// The configuration.
@@ -185,8 +185,6 @@ HELIX_DATA_DIR or HELIX_NUM_PARTITIONS. Flags override the environment, and the 
 
 #[derive(Debug, Subcommand)]
 enum Sub {
-    #[command(flatten)]
-    Cluster(ClusterCommand),
     #[command(flatten)]
     Tool(Tool),
     /// Check this machine for a server with this configuration, and say what to change
@@ -351,21 +349,12 @@ struct WalArgs {
     data_dir: PathBuf,
 }
 
-/// Reads the command line, which starts with the program's name, and the configuration file that it may name.
-/// Ignores the environment.
-///
-/// # Errors
-/// As [`parse_with_environment`].
-pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, CliError> {
-    parse_with_environment([], args)
-}
-
 /// Reads the command line, which starts with the program's name, the environment, and the configuration file
 /// that either may name.
 ///
 /// # Errors
 /// If the usage or the configuration is wrong, and if the user asks for help or the version.
-pub fn parse_with_environment(
+pub fn parse(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
     args: impl IntoIterator<Item = OsString>,
 ) -> Result<Command, CliError> {
@@ -376,17 +365,12 @@ pub fn parse_with_environment(
         .into_iter()
         .filter(|(name, _)| !name.to_str().is_some_and(|name| VARIABLES.contains(&name)));
     Ok(match cli.command {
-        Some(Sub::Cluster(command)) => Command::Cluster(Box::new(Request::Command(command))),
+        Some(Sub::Tool(tool)) => Command::Tool(Box::new(tool)),
         Some(Sub::Acls { connection, action: AclsAction::OfCluster(action) }) => {
-            Command::Cluster(Box::new(Request::Acls(connection, action)))
+            Command::Tool(Box::new(Tool::Acls(connection, action)))
         }
         Some(Sub::Doctor { run, json }) => {
             Command::Doctor { config: Box::new(run.gather(environment).resolve()?), json }
-        }
-
-        Some(Sub::Tool(_)) => {
-            let text = "this program lacks that command: use helix-server";
-            return Err(CliError::Usage(Cli::command().error(ErrorKind::InvalidSubcommand, text)));
         }
         Some(Sub::Workload { arguments }) => Command::Workload(arguments),
         Some(Sub::Completions { shell }) => Command::Completions(shell),
@@ -419,14 +403,6 @@ pub fn without_passwords(message: &str, args: impl IntoIterator<Item = OsString>
         secrets::without_user_info_of(value, &message)
     };
     secrets::without_user_info(&args.into_iter().fold(message.to_owned(), hide)).into_owned()
-}
-
-/// Reads a command line that names a [`Tool`]. [`parse`] reads all others.
-#[must_use]
-pub fn parse_tool(args: impl IntoIterator<Item = OsString>) -> Option<Result<Tool, clap::Error>> {
-    let args = Vec::from_iter(args);
-    let is_tool = Tool::has_subcommand(args.get(1)?.to_str()?);
-    is_tool.then(|| Tool::from_arg_matches(&Cli::command().try_get_matches_from(args)?))
 }
 
 /// The script that completes commands in a shell, also for `helix`, the short name that packages install.
@@ -509,7 +485,7 @@ mod tests {
     use crate::config::{HostPort, SETTINGS, WriteDurability};
 
     fn parsed(line: &str) -> Result<Command, CliError> {
-        parse(line.split_whitespace().map(OsString::from))
+        parse([], line.split_whitespace().map(OsString::from))
     }
 
     #[test]
@@ -577,7 +553,7 @@ mod tests {
             ("HELIX_NUM_PARTITIONS".into(), "3".into()),
         ];
         let line = ["helix-server", "check", "--set", "num.partitions=4"].map(OsString::from);
-        let Ok(Command::Check(config)) = parse_with_environment(environment, line) else {
+        let Ok(Command::Check(config)) = parse(environment, line) else {
             panic!("it checks")
         };
         assert_eq!(config.rack.as_deref(), Some("environment"));
@@ -623,7 +599,7 @@ mod tests {
         let nodes = |environment: &[(&str, &str)], more: &[&str]| {
             let environment = environment.iter().map(|(name, value)| (name.into(), value.into()));
             let line = ["helix-server", "recover"].iter().chain(more).map(OsString::from);
-            match parse_with_environment(environment, line) {
+            match parse(environment, line) {
                 Ok(Command::Recover { nodes, .. }) => nodes,
                 other => panic!("{other:?}"),
             }

@@ -25,10 +25,7 @@ mod program_pages;
 
 fn main() -> ExitCode {
     allocator::avoid_huge_pages();
-    if let Some(tool) = cli::parse_tool(std::env::args_os()) {
-        return finish(tool.unwrap_or_else(|usage| exit_with_usage(&usage)).run().map(|()| true));
-    }
-    match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
+    match cli::parse(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
         Ok(Command::Check(config)) => match check(&config) {
             Ok(warnings) => print_config(&config.for_machine(Env::real().memory_bytes()), &warnings),
@@ -49,7 +46,7 @@ fn main() -> ExitCode {
                 Err(error) => fail(&error),
             }
         }
-        Ok(Command::Cluster(request)) => finish(request.run().map(|()| true)),
+        Ok(Command::Tool(tool)) => finish(tool.run().map(|()| true)),
         Ok(Command::Doctor { config, json }) => finish(doctor::run(&config, json)),
         Ok(Command::Workload(arguments)) => fail(&workload::replace_process(&arguments)),
         Ok(Command::Completions(shell)) => finish(

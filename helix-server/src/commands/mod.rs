@@ -48,9 +48,9 @@ use connection::ConnectionArgs;
 use failure::Failure;
 use futures_util::future::LocalBoxFuture;
 
-/// A command for a cluster.
+/// A command that runs no node.
 #[derive(Debug, PartialEq, Eq, Subcommand)]
-pub enum ClusterCommand {
+pub enum Tool {
     /// List, describe, create, alter and delete topics
     Topics(topics::TopicsArgs),
     /// Write each line of standard input to a topic as a record
@@ -71,36 +71,6 @@ pub enum ClusterCommand {
     Users(users::UsersArgs),
     /// List, set and unset quotas of users, clients and IP addresses
     Quotas(quotas::QuotasArgs),
-}
-
-/// What to ask a cluster.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Request {
-    /// A command with arguments of its own.
-    Command(ClusterCommand),
-    /// `acls`, which shares its name with a command for a single node.
-    Acls(ConnectionArgs, AclsAction),
-}
-
-impl Request {
-    /// Runs the command, and writes its result to standard output.
-    ///
-    /// # Errors
-    /// If the cluster can't be reached, or refuses.
-    pub fn run(&self) -> Result<(), Failure> {
-        block_on(Box::pin(async {
-            match self {
-                Self::Command(command) => command.run().await,
-                Self::Acls(connection, action) => action.run(connection).await,
-            }
-        }))
-    }
-}
-
-/// A further command. Programs match all variants of [`ClusterCommand`], so that gets no new ones.
-#[derive(Debug, PartialEq, Eq, Subcommand)]
-#[non_exhaustive]
-pub enum Tool {
     /// Copy topics from Kafka or another Helix with the same offsets, and make them writable
     Mirror(mirror::MirrorArgs),
     /// Back up a running cluster to object storage or a folder, and restore it
@@ -113,6 +83,9 @@ pub enum Tool {
     Export(export::ExportArgs),
     /// Write an archive for a bug report, with the state of every node. It has no records and no secrets
     Report(report::ReportArgs),
+    /// `acls` is parsed in `cli.rs`, because it shares its name with a command for a single node.
+    #[command(skip)]
+    Acls(ConnectionArgs, AclsAction),
 }
 
 impl Tool {
@@ -122,12 +95,23 @@ impl Tool {
     /// If a cluster can't be reached, or refuses.
     pub fn run(&self) -> Result<(), Failure> {
         match self {
+            Self::Topics(args) => block_on(Box::pin(args.run())),
+            Self::Produce(args) => block_on(Box::pin(args.run())),
+            Self::Consume(args) => block_on(Box::pin(args.run())),
+            Self::Groups(args) => block_on(Box::pin(args.run())),
+            Self::Transactions(args) => block_on(Box::pin(args.run())),
+            Self::Configs(args) => block_on(Box::pin(args.run())),
+            Self::Cluster(args) => block_on(Box::pin(args.run())),
+            Self::Node(args) => block_on(Box::pin(args.run())),
+            Self::Users(args) => block_on(Box::pin(args.run())),
+            Self::Quotas(args) => block_on(Box::pin(args.run())),
             Self::Mirror(args) => block_on(Box::pin(args.run())),
             Self::Schemas(args) => block_on(Box::pin(args.run())),
             Self::Tier(args) => block_on(Box::pin(args.run())),
             Self::Export(args) => args.run(),
             Self::Report(args) => args.run(),
             Self::Backup(args) => block_on(Box::pin(args.run())),
+            Self::Acls(connection, action) => block_on(Box::pin(action.run(connection))),
         }
     }
 }
@@ -135,21 +119,4 @@ impl Tool {
 fn block_on(command: LocalBoxFuture<'_, Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Failure::new(format!("can't start: {error}")))?.block_on(command)
-}
-
-impl ClusterCommand {
-    async fn run(&self) -> Result<(), Failure> {
-        match self {
-            Self::Topics(args) => args.run().await,
-            Self::Produce(args) => args.run().await,
-            Self::Consume(args) => args.run().await,
-            Self::Groups(args) => args.run().await,
-            Self::Transactions(args) => args.run().await,
-            Self::Configs(args) => args.run().await,
-            Self::Cluster(args) => args.run().await,
-            Self::Node(args) => args.run().await,
-            Self::Users(args) => args.run().await,
-            Self::Quotas(args) => args.run().await,
-        }
-    }
 }

@@ -317,7 +317,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     own.extend(plan.extras.via_store.into_iter().flat_map(ViaStore::settings));
     own.extend(plan.max_transaction_ms.map(|ms| format!("transaction.max.timeout.ms={ms}")));
     words.extend(own.iter().flat_map(|setting| ["--set", setting]));
-    match cli::parse(words.into_iter().map(Into::into)) {
+    match cli::parse([], words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = SupportedLevels::up_to(newest.get(place).copied().unwrap_or(Level::NEWEST));
             config.broker.transaction_state_log_num_partitions = GROUPS_PARTITIONS;

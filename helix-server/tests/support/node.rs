@@ -77,7 +77,7 @@ impl Node {
             arguments.extend(["--listen", kafka].map(Into::into));
         }
         arguments.extend(more.iter().map(Into::into));
-        let Command::Run(mut config) = cli::parse(arguments).unwrap() else { unreachable!() };
+        let Command::Run(mut config) = cli::parse([], arguments).unwrap() else { unreachable!() };
         config.levels = SupportedLevels::up_to(newest);
         let (stop, stopped) = watch::channel(false);
         let run = async { node::run(env.with_event_loop(|| ()).unwrap(), *config, stopped).await };
