@@ -50,6 +50,8 @@ pub mod shard;
 mod store;
 mod text_file;
 mod tier;
+#[cfg(test)]
+mod variants;
 mod varint;
 pub mod versioned;
 pub mod watch;

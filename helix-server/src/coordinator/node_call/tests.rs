@@ -1,5 +1,9 @@
 use super::*;
+use crate::coordinator::groups::share::progress::{Owner, Progress};
+use crate::coordinator::groups::share::turns::Wish;
+use crate::coordinator::transactions::call::{End, Init};
 use crate::partition::batch::Producer;
+use crate::variants::assert_pinned;
 
 const GROUP: GroupId = GroupId(7);
 const PRODUCER: Producer = Producer { id: 3, epoch: 1 };
@@ -24,6 +28,14 @@ fn join() -> Join {
 }
 
 #[test]
+fn every_call_is_pinned() {
+    assert_pinned::<NodeCall>(30);
+    assert_pinned::<ReportCall>(6);
+    assert_pinned::<Request>(3);
+    assert_pinned::<LeaderCall>(3);
+}
+
+#[test]
 fn calls_about_transactions_keep_their_bytes() {
     let marker =
         Marker { producer: PRODUCER, coordinator_epoch: 2, is_commit: true, number: 5, first_offset: None };
@@ -36,6 +48,26 @@ fn calls_about_transactions_keep_their_bytes() {
         bytes(|it| NodeCall::PassOn(name(), Request::Join(join()), 2, it)),
         [1, 8, 1, b'a', 1, 6, 2, 0, 1, 0, 4]
     );
+}
+
+#[test]
+fn requests_for_the_next_coordinator_keep_their_bytes() {
+    let passed_on = |request| bytes(|it| NodeCall::PassOn(name(), request, 2, it));
+    let init = Init { producer: Some(PRODUCER), timeout_ms: 4, spare_id: 5 };
+    assert_eq!(passed_on(Request::Init(init)), [1, 8, 1, b'a', 0, 1, 6, 2, 8, 10, 4]);
+    let end = End { producer: PRODUCER, is_commit: true, raises_epoch: false, spare_id: Some(5) };
+    assert_eq!(passed_on(Request::End(end)), [1, 8, 1, b'a', 2, 6, 2, 1, 0, 1, 10, 4]);
+}
+
+#[test]
+fn calls_that_store_progress_keep_their_bytes() {
+    let owner = || Owner { generation: 1, leader_epoch: 2, sequence: 3 };
+    let progress = || Progress { end: 4, open: Vec::new(), leader_epoch: Some(5) };
+    let store = LeaderCall::Store { owner: owner(), progress: progress(), wants_turn: true };
+    assert_eq!(versioned::encode(&store), [1, 1, 1, 4, 3, 8, 0, 1, 10, 1]);
+    let wish = Wish { kept: [name()].into(), candidates: Vec::new() };
+    let store = LeaderCall::StoreWithTurns { owner: owner(), progress: progress(), wish };
+    assert_eq!(versioned::encode(&store), [1, 2, 1, 4, 3, 8, 0, 1, 10, 1, 1, b'a', 0]);
 }
 
 #[test]
