@@ -23,9 +23,6 @@ use crate::controller::voters;
 use crate::levels::Level;
 use crate::ops::conditions::Fitness;
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::node::steward";
-
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a plan that has found nothing to do, while something is left.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -69,7 +66,7 @@ impl ClusterReconciler {
                 continue;
             }
             if let Some(voters) = voters::next(&image, |node| self.broker.is_alive(node)) {
-                info!(target: LOG_TARGET, ?voters, "choosing the voters of the cluster's metadata");
+                info!(?voters, "choosing the voters of the cluster's metadata");
                 self.submit(MetadataCommand::SetVoters(voters)).await;
             }
             self.remove_drained(&image).await;
@@ -88,7 +85,7 @@ impl ClusterReconciler {
     async fn review(&mut self) {
         let image = self.broker.image();
         if let Err(error) = replanning::review(&self.broker, &image).await {
-            debug!(target: LOG_TARGET, %error, "cannot change the plans now");
+            debug!(%error, "cannot change the plans now");
         }
         let replicas: usize = image.brokers().map(|it| image.load_of(it.node).replicas).sum();
         self.next_review = Instant::now() + RETRY_PAUSE.max(REVIEW_PAUSE_PER_REPLICA * replicas as u32);
@@ -96,7 +93,7 @@ impl ClusterReconciler {
 
     async fn submit(&self, command: MetadataCommand) {
         if let Err(error) = self.broker.controller().submit(command, SUBMIT_TIMEOUT).await {
-            debug!(target: LOG_TARGET, %error, "cannot change the nodes now");
+            debug!(%error, "cannot change the nodes now");
         }
     }
 
@@ -111,7 +108,7 @@ impl ClusterReconciler {
             if BTreeSet::from_iter(members.map(|member| member.replica))
                 == BTreeSet::from_iter(image.voting_disks())
             {
-                info!(target: LOG_TARGET, %node, "removing a drained node from the cluster");
+                info!(%node, "removing a drained node from the cluster");
                 self.submit(MetadataCommand::SetNode { node, state: NodeState::Gone }).await;
             }
         }
@@ -164,7 +161,7 @@ impl ClusterReconciler {
         let is_complete = balance == Balance::Off
             || image.staying_nodes().all(|node| facts.responds(node) || image.is_dead(node));
         for node in joining.into_iter().filter(|node| !needs_nodes && is_complete && facts.responds(*node)) {
-            info!(target: LOG_TARGET, %node, "a new node has its share of the replicas");
+            info!(%node, "a new node has its share of the replicas");
             self.submit(MetadataCommand::SetNode { node, state: NodeState::Active }).await;
         }
     }

@@ -45,7 +45,6 @@ impl AddressLimits {
         for (found, (host, limit)) in all_found.into_iter().zip(overrides) {
             if found.is_empty() {
                 tracing::warn!(
-                    target: "helix_server::net::admission",
                     host,
                     "max.connections.per.ip.overrides names an unknown host: write its address"
                 );

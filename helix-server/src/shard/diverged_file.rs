@@ -15,9 +15,6 @@ use crate::controller::image::ClusterImage;
 use crate::entry::ToWal;
 use crate::partition::reader::salvage::Salvage;
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::shard::given_up_file";
-
 const BUFFER_BYTES: usize = 1 << 20;
 
 pub(crate) struct DivergedFile {
@@ -103,7 +100,6 @@ impl DivergedFile {
         let written = self.write_as(&unfinished, &file, least_bytes);
         match &written {
             Ok(unreadable) => warn!(
-                target: LOG_TARGET,
                 file,
                 unreadable,
                 "the cluster has given up this replica. Its records are kept in this file of the data directory, \
@@ -112,7 +108,6 @@ impl DivergedFile {
             Err(error) => {
                 let _may_not_exist = self.directory.remove(&unfinished);
                 error!(
-                    target: LOG_TARGET,
                     file,
                     %error,
                     "a replica that was given up stays as it is, because its records can't be kept: free \

@@ -10,9 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::broker::Broker;
 use crate::coordinator::transactions::state::Member;
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::coordinator::share::given_up";
-
 const MAX_GROUPS: usize = 200;
 pub(crate) const RUNS_PER_GROUP: usize = 100;
 
@@ -43,7 +40,6 @@ impl Archived {
             for offset in run.clone() {
                 broker.metrics().delivery_limit_reached(group, topic);
                 tracing::warn!(
-                    target: LOG_TARGET,
                     group = format!("{group:.255}"),
                     topic,
                     partition,

@@ -20,9 +20,6 @@ use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
 use crate::partition::batch::stored::{StoredRecord, Visited, for_each_within};
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchError, ProduceRules, validate_produce};
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::coordinator::share::letters";
-
 /// The usual limit of a batch of dead-letter records, and of a read for them.
 const BATCH_BYTES: usize = 256 << 10;
 /// A dead-letter record that would be larger has no copy, whatever its topic allows.
@@ -51,12 +48,7 @@ pub(super) async fn send_all(queue: &Queue) -> ResponseError {
             if let Err(reason) = &sent
                 && queue.log.admit().is_some()
             {
-                tracing::warn!(
-                    target: LOG_TARGET,
-                    group = &*queue.group,
-                    reason,
-                    "can't write dead letters; trying again"
-                );
+                tracing::warn!(group = &*queue.group, reason, "can't write dead letters; trying again");
             }
             if !sent.is_ok_and(|it| !it.is_empty()) {
                 backoff.pause().await;
@@ -155,7 +147,6 @@ fn may_copy(queue: &Queue, dead_letter_topic: &str) -> bool {
     let Some(principal) = queue.broker.outside_reader(topic, dead_letter_topic) else { return true };
     if queue.withheld_log.admit().is_some() {
         tracing::warn!(
-            target: LOG_TARGET,
             group = &*queue.group,
             topic,
             dead_letter_topic,

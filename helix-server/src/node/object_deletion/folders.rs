@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use helix_raft::planted;
 use uuid::Uuid;
 
-use super::{AT_ONCE, LOG_TARGET, users};
+use super::{AT_ONCE, users};
 use crate::broker::Broker;
 use crate::controller::attachments::Folder;
 use crate::controller::image::ClusterImage;
@@ -91,7 +91,7 @@ impl Unused<'_> {
         let outcomes: Vec<_> = stream::iter(checks).buffered(AT_ONCE).collect().await;
         for (group, outcome) in groups.into_iter().zip(outcomes) {
             if let Err(lost @ StoreError::Lost { .. }) = &outcome {
-                tracing::warn!(target: LOG_TARGET, "{lost}, so its folder stays: put it back, or delete it");
+                tracing::warn!("{lost}, so its folder stays: put it back, or delete it");
                 self.groups.remove(&group);
             } else {
                 self.deleted_topics.extend(outcome?);

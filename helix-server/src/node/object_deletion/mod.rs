@@ -28,9 +28,6 @@ use crate::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
 use crate::tier::members::NOT_OWNED;
 use crate::tier::remote::{PATIENCE, watched};
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::node::sweep";
-
 const GROUPS_PER_COMMAND: usize = 10_000;
 /// How many partitions are worked on at a time.
 const AT_ONCE: usize = 16;
@@ -75,7 +72,7 @@ impl ObjectDeletion<'_> {
     fn note(&self, error: Option<String>) {
         let mut known = self.broker.tier().deletion_error.lock();
         if let Some(error) = error.as_ref().filter(|_| known.is_none()) {
-            tracing::warn!(target: LOG_TARGET, "{error}");
+            tracing::warn!("{error}");
         }
         *known = error;
     }

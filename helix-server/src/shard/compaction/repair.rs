@@ -27,9 +27,6 @@ use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::{HeadPart, WantedRecords};
 use crate::shard::mailbox::{NewSection, SectionCause};
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::shard::compaction::mend";
-
 const SECOND_CHANCE: Duration = Duration::from_secs(2);
 
 /// Asks another node for [`SnapshotTransfers::damage_end`] at an offset. `None` if it doesn't tell.
@@ -116,7 +113,7 @@ impl Repair<'_> {
         parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
         self.transfers.retry(group);
         for (offsets, _) in self.damaged.iter().filter(|(_, node)| node.is_none()) {
-            warn!(target: LOG_TARGET, %group, ?offsets, "an operator has dropped damaged records");
+            warn!(%group, ?offsets, "an operator has dropped damaged records");
         }
         Ok(())
     }

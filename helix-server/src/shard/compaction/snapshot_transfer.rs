@@ -39,9 +39,6 @@ use crate::peers::codec::repair::{HeadPart, RepairMessage, WantedRecords};
 use crate::shard::mailbox::{NewSection, SectionCause};
 use crate::shard::throttle::Throttle;
 
-/// The module's former path. Its messages keep this target, because operators' log filters may name it.
-const LOG_TARGET: &str = "helix_server::shard::compaction::fill";
-
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A replica counts as a source for this long after a request.
 const SOURCE_TIME: Duration = Duration::from_secs(10);
@@ -224,7 +221,6 @@ impl SnapshotTransfers {
                     transfers.want(group, Need::CleanSection);
                 }
                 debug!(
-                    target: LOG_TARGET,
                     %group,
                     %error,
                     "cannot read the records that another node requests"
@@ -298,7 +294,6 @@ impl SnapshotTransfers {
         let outcome = self.transfer(group, need).await;
         if let Err(error) = &outcome {
             warn!(
-                target: LOG_TARGET,
                 %group,
                 %error,
                 "cannot copy the compacted records from other replicas; trying again later"
@@ -369,7 +364,6 @@ impl SnapshotTransfers {
         let (view, from) = (own.view, change.from);
         parts.hand_over(NewSection { view, change, cause }).await?;
         info!(
-            target: LOG_TARGET,
             %group,
             from,
             to = goal.end,
