@@ -553,9 +553,7 @@ mod tests {
             ("HELIX_NUM_PARTITIONS".into(), "3".into()),
         ];
         let line = ["helix-server", "check", "--set", "num.partitions=4"].map(OsString::from);
-        let Ok(Command::Check(config)) = parse(environment, line) else {
-            panic!("it checks")
-        };
+        let Ok(Command::Check(config)) = parse(environment, line) else { panic!("it checks") };
         assert_eq!(config.rack.as_deref(), Some("environment"));
         assert_eq!((config.broker.num_partitions, config.broker.shards), (4, 2));
     }

@@ -113,16 +113,6 @@ pub enum Obstacle {
 /// A conflict between the data directory and `--peers`.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PeersConflict {
-    /// Never returned: the other nodes of `--peers` join a node that has founded its cluster alone.
-    #[error("cluster {cluster} was founded by node {member} alone, but --peers names nodes {}", list(.listed))]
-    FoundedAlone {
-        /// The cluster.
-        cluster: ClusterId,
-        /// Its only member.
-        member: NodeId,
-        /// The nodes of `--peers`.
-        listed: Vec<NodeId>,
-    },
     /// The node belongs to a cluster of several nodes, but was started without a list.
     #[error(
         "this data directory belongs to cluster {cluster} of nodes {}, but this node was started without \

@@ -16,7 +16,6 @@ use crate::types::{Lsn, SegmentId};
 
 /// What a log lacks of its inventory.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Loss {
     /// The files with these names.
     #[error("{} segment file(s) are missing, such as {}", .0.len(), .0.last().map_or("", String::as_str))]

@@ -21,7 +21,6 @@ const STEP_BYTES: u64 = 4 << 20;
 
 /// Where [`Wal::scrub`](crate::Wal::scrub) continues, also in a later process. Any numbers are safe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubCursor {
     /// The lowest segment that is left in this round.
     pub segment: SegmentId,
@@ -33,7 +32,6 @@ pub struct ScrubCursor {
 
 /// The result of one step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ScrubReport {
     /// Bytes of files that the cursor has passed; 0 at the end of a round.
     pub bytes: u64,

@@ -56,6 +56,8 @@ impl From<&AppendError> for ApiError {
             // was appended.
             AppendError::Overloaded
             | AppendError::NotEnoughReplicas { .. }
+            | AppendError::ReadOnlyMirror
+            | AppendError::SchemasUnchecked
             | AppendError::Transaction(TransactionRefusal::Unconfirmed) => {
                 ResponseError::NotEnoughReplicas.code()
             }
@@ -70,9 +72,7 @@ impl From<&AppendError> for ApiError {
                 ResponseError::InvalidProducerIdMapping.code()
             }
             AppendError::Transaction(TransactionRefusal::EmptyId) => ResponseError::InvalidRequest.code(),
-            AppendError::TransactionsUnsupported | AppendError::Transaction(_) => {
-                ResponseError::InvalidTxnState.code()
-            }
+            AppendError::Transaction(_) => ResponseError::InvalidTxnState.code(),
         };
         Self { code, message: Some(error.to_string()) }
     }

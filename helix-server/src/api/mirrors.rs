@@ -15,6 +15,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::TopicImage;
 use crate::entry::{EntryTag, ToWal};
 use crate::ops::mirror_fields::{Fingerprint, Lineage, MirrorReport, Run, Tags, is_tagged, tagged};
+use crate::partition::append_request::AppendError;
 use crate::security::acl::Operation;
 
 /// Whether a request comes from a copier. An error if it says so, but may not.
@@ -54,10 +55,7 @@ pub(super) fn check_change(topic: &TopicImage, by_copier: bool) -> Result<(), Ap
 }
 
 pub(super) fn read_only(error: ResponseError) -> ApiError {
-    ApiError::new(
-        error,
-        "the topic is a read-only mirror: use its source, or run `helix-server mirror promote`",
-    )
+    ApiError::new(error, AppendError::ReadOnlyMirror.to_string())
 }
 
 pub(super) fn no_mirror() -> ApiError {

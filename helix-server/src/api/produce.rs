@@ -27,8 +27,7 @@ use super::produce_replica::{Source, Steering, Taker, steered};
 use super::produce_time;
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
-use super::schema_rules;
-use super::{mirrors, produce_copy};
+use super::{produce_copy, schema_rules};
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
@@ -55,10 +54,6 @@ use crate::wire::guard::GuardError;
 const MAX_RECORD_ERRORS: usize = 10_000;
 /// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_FROM: i16 = 11;
-
-/// The refusal of a mirror, which producers retry until it is promoted. Programs match all variants of
-/// [`AppendError`], so this is a value that nothing else has.
-const READ_ONLY: AppendError = AppendError::NotEnoughReplicas { in_sync: 0, required: 0 };
 
 /// The response without its results, which are filled in as they arrive.
 struct Shape {
@@ -412,7 +407,7 @@ async fn check_one(
     let records = data.records.as_ref().ok_or(AppendError::Batch(BatchError::Empty))?;
     if topic.is_mirror() && !planted("mirror-takes-writes") {
         source.note_refusal(&taker, sent());
-        return Err(READ_ONLY);
+        return Err(AppendError::ReadOnlyMirror);
     }
     let config = taker.view.config();
     let rules = ProduceRules {
@@ -566,7 +561,13 @@ fn log_start(broker: &Broker, group: Option<GroupId>, result: &AppendResult) -> 
                 | ResponseError::RecordListTooLarge
                 | ResponseError::CorruptMessage
         ),
-        Err(AppendError::Sequence(_) | AppendError::NotEnoughReplicas { .. } | AppendError::Timeout) => true,
+        Err(
+            AppendError::Sequence(_)
+            | AppendError::NotEnoughReplicas { .. }
+            | AppendError::ReadOnlyMirror
+            | AppendError::SchemasUnchecked
+            | AppendError::Timeout,
+        ) => true,
         Err(_) => false,
     };
     let view = group.filter(|_| known).and_then(|group| broker.partition(group));
@@ -591,16 +592,7 @@ fn partition_response(
                 out.record_errors = record_errors(&error);
             }
             let is_abortable = version >= ABORTABLE_FROM && error == TransactionRefusal::NotJoined.into();
-            let error = if error == READ_ONLY {
-                mirrors::read_only(ResponseError::NotEnoughReplicas)
-            } else if error == schema_rules::UNCHECKED {
-                ApiError::new(
-                    ResponseError::NotEnoughReplicas,
-                    "the schema registry can't check the ids: `helix-server schemas list` tells why",
-                )
-            } else {
-                ApiError::from(&error)
-            };
+            let error = ApiError::from(&error);
             out.error_code =
                 if is_abortable { ResponseError::TransactionAbortable.code() } else { error.code };
             if version >= 8 {
@@ -643,17 +635,8 @@ pub(crate) fn note_refused(broker: &Broker, session: &Session, version: i16, top
 }
 
 /// The response to a request that was refused unread: nothing was appended, and the client should retry.
-pub fn refused(correlation_id: i32, version: i16, topics: ProduceOutline) -> Outcome {
-    refused_for(correlation_id, version, topics, Duration::ZERO)
-}
-
-/// The same for a client that has to wait this long because of its quota, if the time is not zero.
-pub(crate) fn refused_for(
-    correlation_id: i32,
-    version: i16,
-    topics: ProduceOutline,
-    wait: Duration,
-) -> Outcome {
+/// Unless `wait` is zero, the client has to wait this long because of its quota.
+pub fn refused(correlation_id: i32, version: i16, topics: ProduceOutline, wait: Duration) -> Outcome {
     let refusal = |index| {
         let mut refusal = partition_response(index, Err(AppendError::Overloaded), None, version);
         if let Some(message) = refusal.error_message.as_mut().filter(|_| !wait.is_zero()) {

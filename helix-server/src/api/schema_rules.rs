@@ -14,8 +14,6 @@ use crate::levels::Level;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::SchemaIds;
 
-/// The registry can't be asked, and producers retry. See `produce::READ_ONLY`.
-pub(super) const UNCHECKED: AppendError = AppendError::NotEnoughReplicas { in_sync: 1, required: 0 };
 /// For how long a produce request holds up its connection to ask the registry.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
@@ -72,7 +70,7 @@ pub(super) async fn check_ids(
         if !ids.is_empty() {
             let until = *until.get_or_insert_with(|| Instant::now() + MAX_WAIT);
             let unknown = services.schemas.unknown_ids(format!("{topic}-{suffix}"), ids, until).await;
-            found.refuse(side, &unknown.ok_or(UNCHECKED)?)?;
+            found.refuse(side, &unknown.ok_or(AppendError::SchemasUnchecked)?)?;
         }
     }
     Ok(())

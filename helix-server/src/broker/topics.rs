@@ -119,7 +119,7 @@ impl Broker {
                 part.iter().map(|it| it.assignments.is_none().then(|| it.clone())).collect();
             for topic in part.iter_mut().filter(|topic| topic.assignments.is_none()) {
                 let racks = LeaderRacks::of(&topic.configs);
-                topic.assignments = placer.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
+                topic.assignments = placer.place(&racks, topic.partitions, topic.replication_factor, &[]);
             }
             let choice =
                 self.count_chosen(part.iter().filter_map(|topic| topic.assignments.as_ref()).flatten());
@@ -174,7 +174,7 @@ impl Broker {
         let deadline = Instant::now() + timeout;
         let racks = LeaderRacks::of(&topic.configs);
         topic.assignments =
-            self.placer().await.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
+            self.placer().await.place(&racks, topic.partitions, topic.replication_factor, &[]);
         let all_losses = Vec::from_iter(earlier.iter().filter_map(|(number, extent)| {
             let new = losses.as_ref()?.get(*number as usize)?;
             Some(((topic.topic_id, *number), with_loss(&up_to(&extent.losses, new.gap.start), new)))
@@ -235,10 +235,7 @@ impl Broker {
                 let topic = &wanted.topic.partitions;
                 let replicas = topic[0].replicas.len() as i16;
                 let racks = LeaderRacks::of(&wanted.topic.configs);
-                wanted
-                    .assignments
-                    .clone()
-                    .or_else(|| placer.place_in(&racks, wanted.added(), replicas, topic))
+                wanted.assignments.clone().or_else(|| placer.place(&racks, wanted.added(), replicas, topic))
             };
             let placed: Vec<_> = part.iter().map(place).collect();
             let choice = self.count_chosen(placed.iter().flatten().flatten());

@@ -7,7 +7,6 @@ use crate::security::oidc::Identity;
 
 /// The sessions as one process sees them. Each call returns `None` if the node can't tell.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SimulatedSessions(SharedSessions);
 
 impl SimulatedSessions {

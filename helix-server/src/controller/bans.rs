@@ -1,14 +1,9 @@
 //! Finds the changes that could ban an address or lift a ban. Pure.
 
-use kafka_protocol::ResponseError;
-
 use super::commands::{CommandError, CommandResult, ConfigOperation, ConfigSubject, MetadataCommand};
 use super::image::ClusterImage;
 use crate::config::classes::{self, HAS_BANS, OF_ADDRESSES};
 use crate::security::quota::{QuotaEntity, QuotaKey, Rate};
-
-pub(crate) const NEEDS_ALTER: &str =
-    "a limit of 0 bans addresses, so with one, this change needs the right Alter on the cluster too";
 
 /// Whether a command changes a limit for addresses, whatever its value.
 pub(crate) fn limits_addresses(command: &MetadataCommand) -> bool {
@@ -54,9 +49,7 @@ impl ClusterImage {
     /// The node that has checked the client's rights may not have known of the newest ban.
     pub(super) fn apply_unless_it_touches_bans(&mut self, command: MetadataCommand) -> CommandResult {
         if self.touches_bans(&command) {
-            // The public type of errors can't get a new variant.
-            let code = ResponseError::ClusterAuthorizationFailed.code();
-            return Err(CommandError::OfLaterRelease { code, text: NEEDS_ALTER.to_owned() });
+            return Err(CommandError::TouchesBans);
         }
         self.apply(command)
     }
@@ -74,6 +67,6 @@ fn a_change_that_was_checked_before_a_ban_does_not_lift_it() {
     assert!(image.apply_unless_it_touches_bans(removal.clone()).is_ok());
     image.apply(change(ConfigOperation::Set("192.0.2.7:0".to_owned()))).expect("an administrator's ban");
     let refused = image.apply_unless_it_touches_bans(removal).expect_err("it would lift the ban");
-    assert_eq!(refused.kafka_error(), ResponseError::ClusterAuthorizationFailed);
+    assert_eq!(refused.kafka_error(), kafka_protocol::ResponseError::ClusterAuthorizationFailed);
     assert_eq!(image.broker_configs(None).len(), 1);
 }

@@ -340,7 +340,12 @@ pub enum CommandOutcome {
     },
 }
 
+pub(crate) const NEEDS_ALTER: &str =
+    "a limit of 0 bans addresses, so with one, this change needs the right Alter on the cluster too";
+
 /// Why a committed command was refused. All nodes get the same error.
+///
+/// New variants are appended. A node that doesn't know one reads it as [`Self::OfLaterRelease`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum CommandError {
     /// A topic with this name exists.
@@ -496,6 +501,15 @@ pub enum CommandError {
         /// Why, and what to do.
         reason: String,
     },
+    /// The client may neither set nor lift a ban.
+    #[error("{NEEDS_ALTER}")]
+    TouchesBans,
+    /// The leader could not decode the command, and has not appended it.
+    #[error("{reason}")]
+    Undecodable {
+        /// What is wrong with its bytes.
+        reason: String,
+    },
 }
 
 impl CommandError {
@@ -514,9 +528,12 @@ impl CommandError {
                 ResponseError::StaleBrokerEpoch
             }
             Self::AboveLevel { .. } => ResponseError::UnsupportedVersion,
+            Self::TouchesBans => ResponseError::ClusterAuthorizationFailed,
             Self::NotMoving => ResponseError::NoReassignmentInProgress,
             Self::UnknownNode { .. } => ResponseError::BrokerIdNotRegistered,
-            Self::NodeNeeded { .. } | Self::JoinRefused { .. } => ResponseError::InvalidRequest,
+            Self::NodeNeeded { .. } | Self::JoinRefused { .. } | Self::Undecodable { .. } => {
+                ResponseError::InvalidRequest
+            }
             Self::LevelNotSupported { .. } | Self::LevelLowered { .. } => ResponseError::InvalidUpdateVersion,
             Self::OfLaterRelease { code, .. } => {
                 ResponseError::try_from_code(*code).unwrap_or(ResponseError::UnknownServerError)

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use helix_raft::{Index, planted};
-use kafka_protocol::ResponseError;
 use tracing::warn;
 
 use super::commands::{CommandError, CommandResult, MetadataCommand};
 use super::image::ClusterImage;
 use super::later_commands::Command;
-use crate::levels::{Level, SupportedLevels};
+use crate::levels::SupportedLevels;
 use crate::versioned::VersionedError;
 use crate::watch;
 
@@ -71,28 +70,23 @@ impl MetadataMachine {
     ///
     /// # Errors
     /// If the command needs a level that is not in force. Only the command that raises levels may do that.
-    pub fn admit(&self, command: &[u8]) -> Result<MetadataCommand, CommandError> {
-        match self.admit_any(command)? {
-            Command::Earlier(command) => Ok(command),
-            later => Err(CommandError::AboveLevel { needed: later.level(), in_force: Level::MOVES }),
-        }
-    }
-
-    /// The same for the commands of all levels.
-    pub(crate) fn admit_any(&self, command: &[u8]) -> Result<Command, CommandError> {
+    pub(crate) fn admit(&self, command: &[u8]) -> Result<Command, CommandError> {
         let in_force = self.image.levels().helix();
         let above = |needed| CommandError::AboveLevel { needed, in_force };
         let command = match Command::decode(command, self.supported.newest()) {
             Ok(command) => command,
             Err(VersionedError::Level(needed)) => return Err(above(needed)),
             // No release encodes such a command.
-            Err(damage) => {
-                let code = ResponseError::InvalidRequest.code();
-                return Err(CommandError::OfLaterRelease { code, text: damage.to_string() });
-            }
+            Err(damage) => return Err(CommandError::Undecodable { reason: damage.to_string() }),
         };
         let raises = matches!(command, Command::Earlier(MetadataCommand::SetLevels(_)));
         if command.level() > in_force && !raises { Err(above(command.level())) } else { Ok(command) }
+    }
+
+    /// Whether no leader would append this command at the level in force. For the fuzzer.
+    #[doc(hidden)]
+    pub fn is_above_level(&self, command: &[u8]) -> bool {
+        matches!(self.admit(command), Err(CommandError::AboveLevel { .. }))
     }
 
     /// Applies one committed command. Nothing is visible to readers before [`Self::publish`].
@@ -147,7 +141,7 @@ impl MetadataMachine {
 mod tests {
     use super::*;
     use crate::controller::commands::LevelChange;
-    use crate::levels::{HELIX_VERSION, Levels};
+    use crate::levels::{HELIX_VERSION, Level, Levels};
 
     fn machine(newest: Level) -> MetadataMachine {
         MetadataMachine::new(Arc::default(), watch::Sender::new(Index::ZERO), SupportedLevels::up_to(newest))

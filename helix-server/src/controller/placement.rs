@@ -49,18 +49,9 @@ impl Placer {
     }
 
     /// Chooses the replicas of new partitions for a topic with the partitions `existing`. The preferred
-    /// leader comes first. `None` if the request is invalid according to this node's image.
-    pub fn place(
-        &mut self,
-        partitions: i32,
-        replication_factor: i16,
-        existing: &[PartitionImage],
-    ) -> Option<Vec<Vec<NodeId>>> {
-        self.place_in(&LeaderRacks::default(), partitions, replication_factor, existing)
-    }
-
-    /// The same for a topic whose leaders should be in these racks.
-    pub(crate) fn place_in(
+    /// leader comes first, in one of `racks` if there are any. `None` if the request is invalid according to
+    /// this node's image.
+    pub(crate) fn place(
         &mut self,
         racks: &LeaderRacks,
         partitions: i32,
@@ -268,12 +259,12 @@ mod tests {
     #[test]
     fn replicas_are_in_different_racks() {
         let mut placer = cluster(&["a", "a", "a", "b", "b", "b", "c", "c", "c"]);
-        let placed = placer.place(90, 3, &[]).unwrap();
+        let placed = placer.place(&LeaderRacks::default(), 90, 3, &[]).unwrap();
         assert!(racks(&placer, &placed).iter().all(|racks| racks == "abc"));
         assert!(spread(placer.candidates.iter().map(|one| one.load.replicas)) <= 2, "{placer:?}");
         assert!(spread(placer.candidates.iter().map(|one| one.load.leaders)) <= 1, "{placer:?}");
         let mut placer = cluster(&["a", "a", "a", "b"]);
-        let placed = placer.place(10, 3, &[]).unwrap();
+        let placed = placer.place(&LeaderRacks::default(), 10, 3, &[]).unwrap();
         assert!(racks(&placer, &placed).iter().all(|racks| racks == "aab"), "both racks must be used");
     }
 
@@ -283,7 +274,9 @@ mod tests {
         for (layout, seed) in layouts.into_iter().flat_map(|layout| (0..50).map(move |seed| (layout, seed))) {
             for (rounds, replicas) in [(1, 2), (2, 2), (1, 3), (3, 3)] {
                 let mut placer = Placer::new(cluster(layout).candidates, seed);
-                let placed = placer.place(rounds * layout.len() as i32, replicas, &[]).unwrap();
+                let placed = placer
+                    .place(&LeaderRacks::default(), rounds * layout.len() as i32, replicas, &[])
+                    .unwrap();
                 let mut loads = BTreeMap::new();
                 placed.iter().for_each(|nodes| note(&mut loads, nodes.iter().copied()));
                 let share =
@@ -298,10 +291,10 @@ mod tests {
     #[test]
     fn dead_brokers_get_replicas_only_if_there_are_too_few_live_ones() {
         let mut placer = cluster(&["", "", "X", "", ""].map(|rack| if rack == "X" { "A" } else { "a" }));
-        let placed = placer.place(40, 3, &[]).unwrap();
+        let placed = placer.place(&LeaderRacks::default(), 40, 3, &[]).unwrap();
         assert!(placed.iter().flatten().all(|node| *node != NodeId(3)));
         let mut placer = cluster(&["a", "A", "a"]);
-        for replicas in placer.place(40, 3, &[]).unwrap() {
+        for replicas in placer.place(&LeaderRacks::default(), 40, 3, &[]).unwrap() {
             assert_eq!(replicas[2], NodeId(2), "a dead broker must come last");
         }
         assert_eq!(placer.candidates.iter().map(|one| one.load.leaders).max(), Some(20));
@@ -310,10 +303,10 @@ mod tests {
     #[test]
     fn a_dead_rack_gets_replicas_as_long_as_a_majority_is_alive() {
         let mut placer = cluster(&["a", "a", "b", "b", "C", "C"]);
-        let placed = placer.place(10, 3, &[]).unwrap();
+        let placed = placer.place(&LeaderRacks::default(), 10, 3, &[]).unwrap();
         assert!(racks(&placer, &placed).iter().all(|racks| racks == "abc"));
         let mut placer = cluster(&["a", "a", "B", "C"]);
-        for replicas in placer.place(10, 3, &[]).unwrap() {
+        for replicas in placer.place(&LeaderRacks::default(), 10, 3, &[]).unwrap() {
             let alive = replicas.iter().filter(|node| node.0 <= 2).count();
             assert_eq!(alive, 2, "{replicas:?}");
         }
@@ -323,11 +316,11 @@ mod tests {
     fn each_topic_is_balanced_first_and_then_the_cluster() {
         let mut placer = cluster(&["a", "a", "a"]);
         placer.candidates[0].load = BrokerLoad { leaders: 100, replicas: 100 };
-        let placed = placer.place(6, 1, &[]).unwrap();
+        let placed = placer.place(&LeaderRacks::default(), 6, 1, &[]).unwrap();
         let on = |node: i32| placed.iter().filter(|replicas| replicas[0] == NodeId(node)).count();
         assert_eq!([on(1), on(2), on(3)], [2, 2, 2], "not all on the least loaded brokers");
         for _ in 0..20 {
-            let replicas = placer.place(1, 1, &[]).unwrap();
+            let replicas = placer.place(&LeaderRacks::default(), 1, 1, &[]).unwrap();
             assert_ne!(replicas[0][0], NodeId(1), "single partitions go to the least loaded brokers");
         }
     }
@@ -339,7 +332,10 @@ mod tests {
         let places =
             [1, 2].map(|node| ReplicaAssignment { node: NodeId(node), replica: ReplicaId(node as u64) });
         let existing = PartitionImage { group: GroupId(1), replicas: places.to_vec(), founders: Vec::new() };
-        let mut placed = cluster(&["a", "a", "a", "a"]).place(1, 2, &[existing]).unwrap().remove(0);
+        let mut placed = cluster(&["a", "a", "a", "a"])
+            .place(&LeaderRacks::default(), 1, 2, &[existing])
+            .unwrap()
+            .remove(0);
         placed.sort();
         assert_eq!(placed, [NodeId(3), NodeId(4)]);
     }
@@ -348,10 +344,10 @@ mod tests {
     fn leaders_are_spread_over_the_best_rack_that_is_up() {
         let wanted = LeaderRacks::parse("x,b,c");
         let mut placer = cluster(&["a", "b", "b", "c"]);
-        let placed = placer.place_in(&wanted, 20, 2, &[]).unwrap();
+        let placed = placer.place(&wanted, 20, 2, &[]).unwrap();
         assert_eq!([2, 3].map(|node| placed.iter().filter(|it| it[0] == NodeId(node)).count()), [10, 10]);
         assert!(racks(&placer, &placed).iter().all(|racks| racks != "bb"));
-        for replicas in cluster(&["a", "B", "c", "d"]).place_in(&wanted, 20, 3, &[]).unwrap() {
+        for replicas in cluster(&["a", "B", "c", "d"]).place(&wanted, 20, 3, &[]).unwrap() {
             assert_eq!([replicas[0], replicas[2]], [NodeId(3), NodeId(2)]);
         }
     }
@@ -362,7 +358,11 @@ mod tests {
         for (partitions, replicas) in
             [(0, 1), (-1, 1), (MAX_TOPIC_PARTITIONS + 1, 1), (1, 0), (1, 4), (1, -1)]
         {
-            assert_eq!(placer.place(partitions, replicas, &[]), None, "{partitions} {replicas}");
+            assert_eq!(
+                placer.place(&LeaderRacks::default(), partitions, replicas, &[]),
+                None,
+                "{partitions} {replicas}"
+            );
         }
     }
 

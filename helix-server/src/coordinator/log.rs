@@ -177,7 +177,7 @@ pub(super) fn visit_foreign(slice: Slice, at: i64, mut visit: impl FnMut(&LogRec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::batch::{Marker, Producer, thin};
+    use crate::partition::batch::{Allowance, Marker, Producer, thin};
     use crate::partition::transactions::Permission;
 
     fn record(key: &'static str, value: Option<&'static str>) -> LogRecord {
@@ -204,7 +204,8 @@ mod tests {
     fn reading_goes_on_after_a_batch_that_has_lost_its_last_records() {
         let batch =
             to_batch(&[record("a", Some("1")), record("b", None), record("c", None)], 0).expect("small");
-        let filtered = thin::thin(&batch.chunks(40, 3).concat(), &[40]).expect("just written");
+        let filtered = thin::thin(&batch.chunks(40, 3).concat(), [40].into_iter(), &Allowance::full())
+            .expect("just written");
         let slice = Slice { bytes: filtered.len(), chunks: vec![filtered], cut: true };
         let read = from_slice(slice, 40).expect("valid").expect("a batch");
         assert_eq!((read.records, read.next), (vec![(40, Logged::Record(record("a", Some("1"))))], 43));

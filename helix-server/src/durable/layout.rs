@@ -96,16 +96,12 @@ pub enum OpenDataDirError {
 }
 
 impl DataDir {
-    /// Opens and locks the data directory, and creates what is missing.
+    /// Opens and locks a log directory, and creates what is missing. `count` directories share the limit of
+    /// open files.
     ///
     /// # Errors
     /// If it can't be created, written or locked, or if it has data but no state file.
-    pub fn open(path: &Path) -> Result<Self, OpenDataDirError> {
-        Self::open_among(path, 1)
-    }
-
-    /// So many directories share the limit of open files.
-    pub(crate) fn open_among(path: &Path, count: usize) -> Result<Self, OpenDataDirError> {
+    pub fn open(path: &Path, count: usize) -> Result<Self, OpenDataDirError> {
         let wal = path.join(WAL_DIRECTORY);
         create_directories(&wal)?;
         let lock = Box::new(lock(path)?);
@@ -262,24 +258,24 @@ mod tests {
     fn a_blank_directory_is_created_and_locked() {
         let parent = tempdir().unwrap();
         let path = parent.path().join("a/b");
-        let first = DataDir::open(&path).unwrap();
+        let first = DataDir::open(&path, 1).unwrap();
         assert!(path.join(WAL_DIRECTORY).is_dir());
-        let error = DataDir::open(&path).err().unwrap().to_string();
+        let error = DataDir::open(&path, 1).err().unwrap().to_string();
         assert!(error.contains("in use by another process") && error.contains("--data-dir"), "{error}");
         assert!(error.contains(&std::process::id().to_string()), "{error}");
         drop(first);
-        DataDir::open(&path).unwrap();
+        DataDir::open(&path, 1).unwrap();
     }
 
     #[test]
     fn data_without_a_state_file_is_refused() {
         let parent = tempdir().unwrap();
-        drop(DataDir::open(parent.path()).unwrap());
+        drop(DataDir::open(parent.path(), 1).unwrap());
         fs::write(parent.path().join("wal/segment"), b"x").unwrap();
-        let error = DataDir::open(parent.path()).err().unwrap().to_string();
+        let error = DataDir::open(parent.path(), 1).err().unwrap().to_string();
         assert!(error.contains("holds a log but no state file"), "{error}");
         fs::write(parent.path().join(STATE_FILE), b"x").unwrap();
-        DataDir::open(parent.path()).unwrap();
+        DataDir::open(parent.path(), 1).unwrap();
     }
 
     #[test]
@@ -287,7 +283,7 @@ mod tests {
         let parent = tempdir().unwrap();
         let path = parent.path().join("file");
         fs::write(&path, b"x").unwrap();
-        let error = DataDir::open(&path).err().unwrap().to_string();
+        let error = DataDir::open(&path, 1).err().unwrap().to_string();
         assert!(error.contains("file") && error.contains("--data-dir"), "{error}");
     }
 
@@ -305,7 +301,7 @@ mod tests {
         fs::create_dir(&paths[1]).unwrap();
         paths[2..].iter().for_each(|file| fs::write(file, "").unwrap());
         paths.iter().for_each(|path| fs::set_permissions(path, PermissionsExt::from_mode(0o775)).unwrap());
-        DataDir::open(parent.path()).unwrap().root().create("new", 0).unwrap();
+        DataDir::open(parent.path(), 1).unwrap().root().create("new", 0).unwrap();
         let mode = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!(paths.map(mode), [0o775, 0o770, 0o770, 0o775]);
         assert_eq!(mode(parent.path().join("new")) & 0o007, 0);

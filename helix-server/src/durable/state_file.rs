@@ -78,17 +78,12 @@ pub enum SyncedChangeError<E: std::error::Error + 'static> {
     Write(#[from] WriteStateError),
 }
 
-/// Reads the state, applies [`decide`] to it, and stores the result before anything else is written.
+/// Reads the state, applies [`decide`] to it, and stores the result before anything else is written. `judge`
+/// adds what follows for the other directories to the same write. It learns whether the stop was clean.
 ///
 /// # Errors
 /// If the state can't be read, belongs to another node, or can't be stored. The node must not start then.
-pub fn start(disk: Arc<dyn Disk>, around: &StartContext) -> Result<Starting, StartError> {
-    start_with(disk, around, |_, _, _| {})
-}
-
-/// `judge` adds what follows for the other directories to the same write. It learns whether the stop was
-/// clean.
-pub(crate) fn start_with(
+pub(crate) fn start(
     disk: Arc<dyn Disk>,
     around: &StartContext,
     judge: impl FnOnce(&mut StartDecision, &mut Directories, bool),
@@ -438,7 +433,7 @@ mod tests {
     }
 
     fn start_on(disk: &FaultyDisk, boot: u8) -> Result<Starting, StartError> {
-        start(Arc::new(disk.clone()), &around(boot))
+        start(Arc::new(disk.clone()), &around(boot), |_, _, _| {})
     }
 
     fn no_sync_needed() -> Result<(), Infallible> {

@@ -41,17 +41,12 @@ enum Engine {
 }
 
 impl VoteWriter {
-    /// Starts the thread.
+    /// Starts the thread. It passes all its work to `watch`, which runs it and may report a panic.
     ///
     /// # Errors
     /// If the system can't start another thread.
-    pub fn start(store: VoteStore) -> io::Result<Self> {
-        Self::start_within(store, |work| work())
-    }
-
-    /// Like [`Self::start`]. The thread passes all its work to `watch`, which runs it and may report a panic.
     #[expect(clippy::disallowed_methods, reason = "`Env` calls this in production alone")]
-    pub(crate) fn start_within(
+    pub(crate) fn start(
         store: VoteStore,
         watch: impl FnOnce(Box<dyn FnOnce()>) + Send + 'static,
     ) -> io::Result<Self> {
@@ -206,7 +201,7 @@ mod tests {
     #[test]
     fn requests_are_done_when_they_are_durable() {
         let disk = FaultyDisk::new(7);
-        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0).unwrap();
+        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0, |work| work()).unwrap();
         let (sender, results) = channel();
         for group in 0..500 {
             let sender = sender.clone();
@@ -228,7 +223,7 @@ mod tests {
     #[test]
     fn closing_stores_everything_queued() {
         let disk = FaultyDisk::new(7);
-        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0).unwrap();
+        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0, |work| work()).unwrap();
         for group in 0..500 {
             writer.persist(GroupId(group), state(group + 1), |result| result.unwrap());
         }
@@ -284,7 +279,7 @@ mod tests {
     #[test]
     fn failures_and_a_closed_writer_are_reported() {
         let disk = FaultyDisk::new(1);
-        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0).unwrap();
+        let writer = VoteWriter::start(VoteStore::open(&disk).unwrap().0, |work| work()).unwrap();
         disk.fail_syncs(true);
         let (sender, results) = channel();
         let failed = sender.clone();

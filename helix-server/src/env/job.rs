@@ -15,7 +15,6 @@ macro_rules! jobs {
     ($($(#[$doc:meta])+ $job:ident = $name:literal, $policy:ident;)+) => {
         /// A long-lived task of a node. Some jobs have a task for each shard, log directory, peer or replica.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum Job {
             $($(#[$doc])+ $job,)+
         }

@@ -91,19 +91,11 @@ pub trait Platform: Send + Sync + 'static {
         memory::available_bytes()
     }
 
-    /// Opens and locks the data directory.
-    ///
-    /// # Errors
-    /// If it can't be used.
-    fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError>;
-
     /// Opens and locks one of `count` log directories.
     ///
     /// # Errors
     /// If it can't be used.
-    fn open_log_dir(&self, path: &Path, _count: usize) -> Result<DataDir, OpenDataDirError> {
-        self.open_data_dir(path)
-    }
+    fn open_log_dir(&self, path: &Path, count: usize) -> Result<DataDir, OpenDataDirError>;
 
     /// A directory, if it exists. Creates and locks nothing.
     ///
@@ -521,7 +513,7 @@ impl Env {
             None => {
                 let reporter = self.reporter.clone();
                 let watch = move |work: Box<dyn FnOnce()>| reporter.run(Some(Job::VoteWriter), work);
-                VoteWriter::start_within(store, watch).map(Arc::new)
+                VoteWriter::start(store, watch).map(Arc::new)
             }
             Some(stepper) => Ok(stepped::start_votes(self, stepper, store)),
         }

@@ -29,12 +29,8 @@ impl Platform for OperatingSystem {
         layout::current_boot()
     }
 
-    fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
-        DataDir::open(path)
-    }
-
     fn open_log_dir(&self, path: &Path, count: usize) -> Result<DataDir, OpenDataDirError> {
-        DataDir::open_among(path, count)
+        DataDir::open(path, count)
     }
 
     fn listen_for_peers(&self, address: &HostPort) -> io::Result<Box<dyn PeerListener>> {

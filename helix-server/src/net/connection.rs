@@ -613,7 +613,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // were lost.
             Outcome::Close
         } else {
-            api::refused_produce_for(head.correlation_id, head.api_version, topics, throttled)
+            api::refused_produce(head.correlation_id, head.api_version, topics, throttled)
         })
     }
 }

@@ -209,7 +209,7 @@ impl Listeners for TcpListeners {
             let network = async {
                 if let Some(listener) = listener
                     && let Err(error) =
-                        http::serve_as(names, listener, state.clone(), cluster.clone(), stopped(stop.clone()))
+                        http::serve(names, listener, state.clone(), cluster.clone(), stopped(stop.clone()))
                             .await
                 {
                     error!(%error, "the HTTP server failed");
@@ -218,7 +218,7 @@ impl Listeners for TcpListeners {
             let local = async {
                 let state = state.clone().without_console();
                 if let Some((listener, _file)) = admin
-                    && let Err(error) = http::serve_as(
+                    && let Err(error) = http::serve(
                         OriginCheck::new([]),
                         listener,
                         state,

@@ -16,7 +16,7 @@ use crate::durable::start::check_owner;
 use crate::durable::state::NodeState;
 use crate::durable::state_file::StartError;
 use crate::env::Env;
-use crate::founding::{self, PeersConflict};
+use crate::founding;
 use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 
 /// Marks the image's directory as one that a configuration file has named itself. Whoever changes that line
@@ -134,7 +134,7 @@ pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
     check_complete(&config.data_dir)?;
     let nodes: Vec<_> = config.peers.iter().map(|peer| peer.node).collect();
     match state.founding.founded().map(|record| founding::check_peers(record, &nodes)) {
-        Some(Err(conflict @ PeersConflict::WithoutPeers { .. })) => Err(conflict.into()),
+        Some(Err(conflict)) => Err(conflict.into()),
         _ => Ok(()),
     }
 }

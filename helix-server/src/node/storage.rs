@@ -264,10 +264,9 @@ fn start_state(
         file_system: directory.file_system().mounted,
         fresh_replica: ReplicaId(env.random_u64().max(1)),
     };
-    let starting =
-        state_file::start_with(Arc::clone(directory.root()), &around, |decision, all, was_clean| {
-            others.judge(decision, all, was_clean);
-        })?;
+    let starting = state_file::start(Arc::clone(directory.root()), &around, |decision, all, was_clean| {
+        others.judge(decision, all, was_clean);
+    })?;
     let decision = starting.decision();
     info!(
         node = %decision.state.node,

@@ -154,23 +154,12 @@ impl fmt::Debug for HttpState {
     }
 }
 
-/// Serves until `stop` completes and the current requests are answered.
+/// Serves until `stop` completes and the current requests are answered. `names` has the node's host names, and
+/// `cluster` responds for its cluster.
 ///
 /// # Errors
 /// If the listener fails permanently.
-pub async fn serve<L: Listener<Addr: fmt::Debug>>(
-    listener: L,
-    state: HttpState,
-    stop: impl Future<Output = ()> + Send + 'static,
-) -> io::Result<()>
-where
-    Caller: for<'a> Connected<IncomingStream<'a, L>>,
-{
-    serve_as(OriginCheck::new([]), listener, state, None, stop).await
-}
-
-/// The same for a node that has more names than its machine, and responds for its cluster.
-pub(crate) async fn serve_as<L: Listener<Addr: fmt::Debug>>(
+pub(crate) async fn serve<L: Listener<Addr: fmt::Debug>>(
     names: OriginCheck,
     listener: L,
     state: HttpState,
@@ -385,7 +374,7 @@ mod tests {
         metrics.produce_held();
         let state = HttpState::new(metrics, readiness);
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(serve(listener, state, async {
+        let serving = tokio::spawn(serve(OriginCheck::new([]), listener, state, None, async {
             stopped.await.expect("a request to stop");
         }));
         Server { address, ready, stop, serving }

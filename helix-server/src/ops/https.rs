@@ -138,6 +138,7 @@ mod tests {
     use super::*;
     use crate::ops::http::{self, HttpState};
     use crate::ops::metrics::Metrics;
+    use crate::ops::origin_check::OriginCheck;
     use crate::ops::readiness::Readiness;
 
     #[tokio::test]
@@ -145,8 +146,13 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let state = HttpState::new(Arc::new(Metrics::new([])), Readiness::ready);
-        let serving =
-            tokio::spawn(http::serve(HttpListener::new(listener, None, 2), state, std::future::pending()));
+        let serving = tokio::spawn(http::serve(
+            OriginCheck::new([]),
+            HttpListener::new(listener, None, 2),
+            state,
+            None,
+            std::future::pending(),
+        ));
         let mut idle = Vec::new();
         for _ in 0..3 {
             let mut socket = TcpStream::connect(address).await.expect("it listens");

@@ -288,16 +288,6 @@ impl Metrics {
 
     /// Sets the survey of topics, partitions and groups, taken at each scrape. Only the first call has an
     /// effect.
-    pub fn watch_cluster(
-        &self,
-        survey: impl Fn() -> BoxFuture<'static, Option<ClusterSample>> + Send + Sync + 'static,
-    ) {
-        self.watch_survey(Box::new(move || {
-            let cluster = survey();
-            Box::pin(async move { Some(Surveyed { cluster: cluster.await?, broker: None }) })
-        }));
-    }
-
     pub(crate) fn watch_survey(&self, survey: Survey) {
         // An error means that there was an earlier call.
         let _ = self.survey.set(survey);

@@ -119,7 +119,7 @@ impl Partition {
     fn refuse(&self, request: AppendRequest, error: AppendError, now: Instant) {
         if let Some(batch) = SentBatch::of(request.batch.header()).filter(|_| leader_decides(&request.reply))
         {
-            self.view.refusals().note_in_turn(batch, request.reply.arrival(), now);
+            self.view.refusals().note(batch, request.reply.arrival(), now);
         }
         request.reply.send(Err(error));
     }
@@ -244,7 +244,7 @@ impl Partition {
             Origin::Steered { is_repeat } if !leader_decides(reply) => {
                 batch.first_sequence != 0 && !is_repeat && !planted("forwarded-begins-anywhere")
             }
-            _ => self.view.refusals().blocks_arrival(batch, reply.arrival(), now),
+            _ => self.view.refusals().blocks(batch, reply.arrival(), now),
         }
     }
 

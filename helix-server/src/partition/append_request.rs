@@ -124,9 +124,12 @@ pub enum AppendError {
     /// `acks` is not -1, 0 or 1.
     #[error("acks must be -1, 0 or 1")]
     InvalidRequiredAcks,
-    /// Never returned. It stays for programs that name it.
-    #[error("transactional batches are not supported by this version")]
-    TransactionsUnsupported,
+    /// The topic is a mirror. Producers retry until it is promoted.
+    #[error("the topic is a read-only mirror: use its source, or run `helix-server mirror promote`")]
+    ReadOnlyMirror,
+    /// The schema registry can't be asked, and producers retry.
+    #[error("the schema registry can't check the ids: `helix-server schemas list` tells why")]
+    SchemasUnchecked,
     /// The batch does not fit the transactions of its producer.
     #[error(transparent)]
     Transaction(#[from] TransactionRefusal),

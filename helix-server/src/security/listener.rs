@@ -94,7 +94,7 @@ impl Security {
         let listeners = config.listeners.iter().map(|listener| {
             let passwords = credentials.of_listeners.get(&listener.name).cloned().unwrap_or_default();
             let tls =
-                listener.tls.clone().map(|files| TlsIdentity::open_with(files, passwords, now_s)).transpose();
+                listener.tls.clone().map(|files| TlsIdentity::open(files, passwords, now_s)).transpose();
             let tls = tls.map_err(|source| SecurityError::Tls { listener: listener.name.clone(), source })?;
             Ok(Arc::new(ListenerSecurity {
                 name: listener.name.as_str().into(),
@@ -121,7 +121,7 @@ impl Security {
             .http_keystore
             .0
             .clone()
-            .map(|store| TlsIdentity::open_with(TlsFiles::of(store), credentials.of_http.clone(), now_s));
+            .map(|store| TlsIdentity::open(TlsFiles::of(store), credentials.of_http.clone(), now_s));
         let http = http.transpose();
         let http = http.map_err(|source| SecurityError::Tls { listener: HTTP.to_owned(), source })?;
         Ok(Self { listeners, users, peers: peers.map(Arc::new), http: http.map(Arc::new) })

@@ -98,16 +98,11 @@ pub(super) fn check_identity(message: &[u8], owner: TokenOwner) -> Result<TokenO
     }
 }
 
-/// Checks a token.
+/// Checks a token. Returns its owner and all its claims.
 ///
 /// # Errors
 /// If it isn't one for this cluster, or the provider has not signed it with one of these keys.
-pub fn check(token: &str, keys: &JwkSet, config: &OauthConfig, now_s: u64) -> Result<TokenOwner, TokenError> {
-    verify(token, keys, config, now_s).map(|(owner, _)| owner)
-}
-
-/// Like [`check`]. Also returns all claims.
-pub(super) fn verify(
+pub fn verify(
     token: &str,
     keys: &JwkSet,
     config: &OauthConfig,

@@ -33,7 +33,7 @@ fn keys(provider: &Provider) -> JwkSet {
 
 /// Checks a token of `signer` with the keys of `provider`.
 fn checked(signer: &Provider, provider: &Provider, claims: &Value) -> Result<TokenOwner, TokenError> {
-    check(&signer.sign(claims), &keys(provider), &config(), NOW_S)
+    verify(&signer.sign(claims), &keys(provider), &config(), NOW_S).map(|(owner, _)| owner)
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn symmetric_signatures_are_refused() {
     let secret = EncodingKey::from_secret(provider.point()).unwrap();
     let token = jsonwebtoken::encode(&header, &claims(), &secret).unwrap();
     assert!(
-        check(&token, &keys(&provider), &config(), NOW_S).unwrap_err().to_string().contains("not accepted")
+        verify(&token, &keys(&provider), &config(), NOW_S).unwrap_err().to_string().contains("not accepted")
     );
 }
 

@@ -156,16 +156,7 @@ impl TlsIdentity {
     ///
     /// # Errors
     /// If one can't be read, or they can't be used. An expired certificate is an error too.
-    pub fn open(files: TlsFiles, now_s: u64) -> Result<Self, TlsError> {
-        Self::open_with(files, StorePasswords::default(), now_s)
-    }
-
-    /// The same for stores that have passwords.
-    pub(super) fn open_with(
-        files: TlsFiles,
-        passwords: StorePasswords,
-        now_s: u64,
-    ) -> Result<Self, TlsError> {
+    pub(super) fn open(files: TlsFiles, passwords: StorePasswords, now_s: u64) -> Result<Self, TlsError> {
         let make = |files: &TlsFiles, contents: &Contents, now_s| -> Result<Served, TlsError> {
             let (config, expires_s) = server_config(files, contents, now_s)?;
             let store = contents.authorities.as_ref().map(|_| truststore(files, contents)).transpose()?;

@@ -21,7 +21,7 @@ impl ShardContext {
         metadata: &MetadataMachine,
         command: &[u8],
     ) -> Result<(EntryTag, Option<HostPort>), CommandError> {
-        let (command, image) = (metadata.admit_any(command)?, metadata.image());
+        let (command, image) = (metadata.admit(command)?, metadata.image());
         let mut address = None;
         match &command {
             Command::Earlier(MetadataCommand::SetLevels(change)) => {

@@ -23,8 +23,8 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// A replica can't be given up, because its successors may not find the history. Programs match all
-    /// variants, so this is none of its own.
+    /// A replica can't be given up, because its successors may not find the history. It is no variant
+    /// of its own, because 0.4.0 could not decode one.
     pub(crate) const UNPROVEN_STORE: Self = Self::Silent(Vec::new());
 }
 

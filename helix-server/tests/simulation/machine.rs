@@ -147,7 +147,7 @@ impl Platform for Hardware {
         MEMORY_BYTES
     }
 
-    fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
+    fn open_log_dir(&self, path: &Path, _count: usize) -> Result<DataDir, OpenDataDirError> {
         let failed = |source| OpenDataDirError::Io { action: "lock", path: path.to_owned(), source };
         let (root, wal, mounts) = self.at(path);
         let lock = root.lock("lock").map_err(failed)?;

@@ -11,7 +11,6 @@ use super::traits::{Disk, DiskFile, is_out_of_space};
 const BLOCK_BYTES: u64 = 4096;
 
 /// A list of numbers on disk. Writes must not overlap.
-#[non_exhaustive]
 pub struct NoteFile(Arc<dyn DiskFile>);
 
 impl NoteFile {

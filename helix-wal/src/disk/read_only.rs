@@ -17,7 +17,6 @@ const PAGE_BYTES: usize = 4096;
 
 /// A directory whose files never change. Pages that the disk fails to read are zeros, so they count as
 /// damage.
-#[non_exhaustive]
 pub struct ReadOnlyDisk {
     root: PathBuf,
     takes_lock: bool,

@@ -27,7 +27,6 @@ use crate::types::GroupId;
 
 /// What [`Wal::plan_reads`](crate::Wal::plan_reads) has read, and for whom.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct ReadPlan {
     pub(crate) loaded: Loaded,
     pub(crate) payload_bytes: HashMap<GroupId, u64>,

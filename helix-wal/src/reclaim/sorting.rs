@@ -43,7 +43,6 @@ const TINY_PIECE_BYTES: u64 = 1 << 10;
 
 /// The scattered groups that the log sorts without demand from readers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SortEffort {
     /// All with pieces below [`WalOptions::sort_below_bytes`].
     #[default]

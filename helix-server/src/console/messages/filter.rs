@@ -7,7 +7,7 @@ use super::field::Field;
 use super::found;
 use super::text::Text;
 use crate::decoding::{Content, Part, Side, guess};
-use crate::partition::batch::thin::StoredRecord;
+use crate::partition::batch::stored::StoredRecord;
 
 const MAX_CONDITIONS: usize = 8;
 const MAX_SEARCH_BYTES: usize = 64 << 10;
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
     use crate::config::StoredCompression;
     use crate::partition::batch::codec::{Record, Sequence, encode};
-    use crate::partition::batch::{BatchError, thin};
+    use crate::partition::batch::{BatchError, stored};
 
     fn finds(scope: Scope, search: &str, key: &[u8], value: &[u8]) -> (bool, Option<(usize, Undecoded)>) {
         let [key, value] = [key, value].map(|bytes| Some(Bytes::copy_from_slice(bytes)));
@@ -241,7 +241,7 @@ mod tests {
         );
         let (mut work, mut found) = (Workspace::default(), false);
         let Ok(filter) = Filter::new([(scope, search)], None, None) else { return (false, None) };
-        let visited = thin::for_each_record::<BatchError>(&batch, |stored| {
+        let visited = stored::for_each_record::<BatchError>(&batch, |stored| {
             found = filter.matches(&stored, 0, &mut work);
             Ok(())
         });

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::ops::transaction_report::shell_word;
 use crate::partition::batch::codec::Record;
-use crate::partition::batch::thin::StoredRecord;
+use crate::partition::batch::stored::StoredRecord;
 
 /// A record may take one of this many shares of `helix.memory.bytes`, within these bounds.
 const RECORD_SHARES: usize = 48;

@@ -12,7 +12,6 @@ use crate::security::acl::Operation;
 
 /// A registry in memory, open to everyone.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct LocalRegistry {
     pub(super) state: State,
     pub(super) log: Vec<LogRecord>,

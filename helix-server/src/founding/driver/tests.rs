@@ -56,7 +56,7 @@ fn node(disk: &FaultyDisk, number: i32, listener: TcpListener, listed: &[(NodeId
         file_system: None,
         fresh_replica: ReplicaId(u64::from(number.unsigned_abs()) * 100),
     };
-    let starting = start(Arc::new(disk.clone()), &around).unwrap();
+    let starting = start(Arc::new(disk.clone()), &around, |_, _, _| {}).unwrap();
     let state = starting.begin_writing(WriteMode::Fsync, || Ok::<_, Infallible>(())).unwrap();
     let (founding, events) = channel(64);
     let known = state.state();

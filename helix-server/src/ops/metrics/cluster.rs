@@ -177,12 +177,6 @@ pub(crate) struct Surveyed {
     pub(crate) broker: Option<BrokerSample>,
 }
 
-impl Collector for ClusterSample {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        self.write(None, encoder)
-    }
-}
-
 impl Collector for Surveyed {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         self.cluster.write(self.broker.as_ref(), encoder)
@@ -509,7 +503,11 @@ pub(super) mod tests {
         }
     }
 
-    fn text(sample: impl Collector) -> String {
+    fn text(cluster: ClusterSample) -> String {
+        text_of(Surveyed { cluster, broker: None })
+    }
+
+    fn text_of(sample: Surveyed) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(sample));
         let mut text = String::new();
@@ -600,7 +598,8 @@ pub(super) mod tests {
 
     #[test]
     fn the_limit_keeps_the_partitions_in_trouble() {
-        let text = text(Surveyed { cluster: sample(2), broker: Some(super::super::broker::tests::sample()) });
+        let text =
+            text_of(Surveyed { cluster: sample(2), broker: Some(super::super::broker::tests::sample()) });
         assert_lines(
             &text,
             &[

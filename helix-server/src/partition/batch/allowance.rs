@@ -59,7 +59,7 @@ fn usual_bytes(batch_bytes: usize) -> usize {
 
 /// An effort for each batch, and the bytes that all of them have unpacked to.
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub struct Allowance {
     pub(super) effort: Effort,
     spent_bytes: Cell<u64>,
 }
@@ -67,6 +67,11 @@ pub(crate) struct Allowance {
 impl Allowance {
     pub(crate) const fn new(effort: Effort) -> Self {
         Self { effort, spent_bytes: Cell::new(0) }
+    }
+
+    /// The most that a reader of stored batches may spend.
+    pub const fn full() -> Self {
+        Self::new(Effort::Full)
     }
 
     pub(crate) fn spent_bytes(&self) -> u64 {

@@ -34,14 +34,6 @@ fn has_reliable_max_timestamp(header: &BatchHeader) -> bool {
 
 /// The first record of a stored batch at or after `min_offset` whose timestamp is at least `target_ms`.
 pub fn first_at_or_after(
-    batch: &Bytes,
-    target_ms: i64,
-    min_offset: i64,
-) -> Result<Option<TimestampedOffset>, BatchError> {
-    first_record(batch, target_ms, min_offset, &Allowance::new(Effort::Full))
-}
-
-fn first_record(
     batch: &[u8],
     target_ms: i64,
     min_offset: i64,
@@ -63,15 +55,7 @@ fn first_record(
 
 /// The first record of a stored batch that has the batch's largest timestamp; `None` if the batch has no
 /// records or no timestamps.
-pub fn record_of_max_timestamp(batch: &Bytes) -> Result<Option<TimestampedOffset>, BatchError> {
-    newest_record(batch, &Allowance::new(Effort::Full))
-}
-
-/// Like [`record_of_max_timestamp`].
-pub(crate) fn newest_record(
-    batch: &[u8],
-    allowance: &Allowance,
-) -> Result<Option<TimestampedOffset>, BatchError> {
+pub fn newest_record(batch: &[u8], allowance: &Allowance) -> Result<Option<TimestampedOffset>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let is_reliable = has_reliable_max_timestamp(&header);
     if is_reliable && header.max_timestamp_ms == NO_TIMESTAMP {
@@ -110,8 +94,8 @@ impl Lookup {
     /// Like [`first_at_or_after`].
     pub(crate) fn first(&self, batch: &[u8], target_ms: i64, min_offset: i64) -> Option<TimestampedOffset> {
         let header = BatchHeader::parse(batch).ok()?;
-        let found =
-            self.read(&header, target_ms, || first_record(batch, target_ms, min_offset, &self.allowance))?;
+        let found = self
+            .read(&header, target_ms, || first_at_or_after(batch, target_ms, min_offset, &self.allowance))?;
         Some(TimestampedOffset { offset: found.offset.max(min_offset), ..found })
     }
 
@@ -166,9 +150,10 @@ mod tests {
                 .timestamps_ms(&[50, 70, 60, 70])
                 .compression(compression, framing)
                 .build();
-            let newest = record_of_max_timestamp(&batch).expect("readable");
+            let newest = newest_record(&batch, &Allowance::full()).expect("readable");
             assert_eq!(newest, Some(TimestampedOffset { offset: 101, timestamp_ms: 70 }));
-            let found = |target, from| first_at_or_after(&batch, target, from).expect("readable");
+            let found =
+                |target, from| first_at_or_after(&batch, target, from, &Allowance::full()).expect("readable");
             assert_eq!(found(55, 0).map(|hit| hit.offset), Some(101));
             assert_eq!(found(55, 102).map(|hit| hit.offset), Some(102));
             assert_eq!(found(71, 0), None);
@@ -178,14 +163,14 @@ mod tests {
     #[test]
     fn log_append_time_applies_to_every_record() {
         let batch = BatchBuilder::new().timestamps_ms(&[50, 70]).stored_log_append_time(900).build();
-        let hit = first_at_or_after(&batch, 899, 1).expect("readable");
+        let hit = first_at_or_after(&batch, 899, 1, &Allowance::full()).expect("readable");
         assert_eq!(hit, Some(TimestampedOffset { offset: 1, timestamp_ms: 900 }));
     }
 
     #[test]
     fn records_without_timestamps_are_not_found() {
         let batch = BatchBuilder::new().timestamps_ms(&[-1, -1]).build();
-        assert_eq!(record_of_max_timestamp(&batch).expect("readable"), None);
+        assert_eq!(newest_record(&batch, &Allowance::full()).expect("readable"), None);
     }
 
     #[test]
@@ -196,8 +181,8 @@ mod tests {
                     BatchBuilder::new().timestamps_ms(&[50, 70]).compression(compression, framing).build();
                 let stored = claiming_max_timestamp(&sent, claimed_ms);
                 let newest = Some(TimestampedOffset { offset: 1, timestamp_ms: 70 });
-                assert_eq!(first_at_or_after(&stored, 60, 0).expect("readable"), newest);
-                assert_eq!(record_of_max_timestamp(&stored).expect("readable"), newest);
+                assert_eq!(first_at_or_after(&stored, 60, 0, &Allowance::full()).expect("readable"), newest);
+                assert_eq!(newest_record(&stored, &Allowance::full()).expect("readable"), newest);
             }
         }
     }
@@ -215,9 +200,9 @@ mod tests {
                 BatchBuilder::new().base_offset(7).timestamps_ms(&timestamps).compression(compression, framing).build();
             let place = |at: usize| TimestampedOffset { offset: 7 + at as i64, timestamp_ms: timestamps[at] };
             let expected = timestamps.iter().position(|&ts| ts >= target).map(place);
-            prop_assert_eq!(first_at_or_after(&batch, target, 0).expect("readable"), expected);
+            prop_assert_eq!(first_at_or_after(&batch, target, 0, &Allowance::full()).expect("readable"), expected);
             let newest = timestamps.iter().max().and_then(|max| timestamps.iter().position(|ts| ts == max)).map(place);
-            prop_assert_eq!(record_of_max_timestamp(&batch).expect("readable"), newest);
+            prop_assert_eq!(newest_record(&batch, &Allowance::full()).expect("readable"), newest);
         }
 
         #[test]
@@ -231,9 +216,8 @@ mod tests {
             let mut bytes = batch.to_vec();
             let at = at.index(bytes.len());
             bytes[at] = byte;
-            let bytes = bytes.into();
-            let _ = first_at_or_after(&bytes, 0, 0);
-            let _ = record_of_max_timestamp(&bytes);
+            let _ = first_at_or_after(&bytes, 0, 0, &Allowance::full());
+            let _ = newest_record(&bytes, &Allowance::full());
         }
     }
 

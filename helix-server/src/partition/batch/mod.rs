@@ -21,7 +21,7 @@ pub(crate) mod remains;
 mod rules;
 mod schema_ids;
 pub(crate) mod settle;
-pub(crate) mod stored;
+pub mod stored;
 mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -31,17 +31,18 @@ mod zstd_contexts;
 
 use bytes::Buf;
 
+pub use self::allowance::Allowance;
+pub(crate) use self::allowance::Effort;
 pub use self::allowance::MAX_DECOMPRESSED_BYTES;
-pub(crate) use self::allowance::{Allowance, Effort};
 pub(crate) use self::decompress::decompressor_bytes;
 pub use self::error::{BatchError, InvalidRecord, InvalidRecords, RecordFault};
-pub(crate) use self::lookup::{Lookup, newest_record};
-pub use self::lookup::{TimestampedOffset, first_at_or_after, record_of_max_timestamp};
+pub(crate) use self::lookup::Lookup;
+pub use self::lookup::{TimestampedOffset, first_at_or_after, newest_record};
 pub use self::marker::{Marker, Producer};
 pub use self::rules::ProduceRules;
 pub(crate) use self::schema_ids::SchemaIds;
 pub(crate) use self::validate::{Checked, validate_fully, validate_quickly, validate_with};
-pub use self::validate::{ValidBatch, validate_if_quick, validate_produce};
+pub use self::validate::{ValidBatch, validate_produce};
 use crate::config::StoredCompression;
 
 /// The size of a batch header.

@@ -32,7 +32,7 @@ mod tests {
         ALL_COMPRESSIONS, BatchBuilder, SnappyFraming, lenient_rules as rules, with_checksum,
     };
     use super::super::{
-        BatchHeader, Effort, decompress, decompressor_bytes, validate_if_quick, validate_produce,
+        BatchHeader, Effort, decompress, decompressor_bytes, validate_produce, validate_quickly,
     };
     use super::*;
     use crate::config::StoredCompression;
@@ -94,15 +94,15 @@ mod tests {
         let sent = BatchBuilder::new().records(3).compression(Compression::Gzip, SnappyFraming::Raw).build();
         for kept in [StoredCompression::AsProduced, StoredCompression::Gzip(9)] {
             assert_eq!(stored(&sent, &rules(kept))[16..], sent[16..]);
-            assert!(validate_if_quick(&sent, &rules(kept)).is_some());
+            assert!(validate_quickly(&sent, &rules(kept), [false; 2]).is_some());
         }
-        assert!(validate_if_quick(&sent, &rules(StoredCompression::Zstd(1))).is_none());
+        assert!(validate_quickly(&sent, &rules(StoredCompression::Zstd(1)), [false; 2]).is_none());
         let large = BatchBuilder::new()
             .record_value_bytes(1 << 20)
             .compression(Compression::Zstd, SnappyFraming::Raw)
             .build();
         assert!(large.len() < 1000, "a few bytes decompress to many");
-        assert!(validate_if_quick(&large, &rules(StoredCompression::AsProduced)).is_none());
+        assert!(validate_quickly(&large, &rules(StoredCompression::AsProduced), [false; 2]).is_none());
     }
 
     #[test]

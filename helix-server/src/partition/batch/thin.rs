@@ -8,10 +8,9 @@ use std::hash::Hasher;
 use bytes::Bytes;
 
 use super::compression::{Encoder, Limited};
-pub use super::stored::{StoredRecord, for_each_record};
 use super::stream::RecordStream;
 use super::{
-    Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, Effort, LENGTH_OVERHEAD_BYTES,
+    Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES,
     TRANSACTIONAL_BIT,
 };
 use crate::config::StoredCompression;
@@ -51,12 +50,7 @@ pub(crate) fn for_each_key<H: Hasher + Clone, E: From<BatchError>>(
 ///
 /// # Errors
 /// If the batch is malformed, lacks one of them, or would grow far beyond its size.
-pub fn thin(batch: &[u8], kept: &[i64]) -> Result<Bytes, BatchError> {
-    filter_batch(batch, kept.iter().copied(), &Allowance::new(Effort::Full))
-}
-
-/// Like [`thin`].
-pub(crate) fn filter_batch(
+pub fn thin(
     batch: &[u8],
     kept: impl Iterator<Item = i64>,
     allowance: &Allowance,
@@ -147,6 +141,10 @@ mod tests {
     use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, read_records};
     use super::*;
 
+    fn keeping(batch: &[u8], offsets: &[i64]) -> Result<Bytes, BatchError> {
+        thin(batch, offsets.iter().copied(), &Allowance::full())
+    }
+
     proptest! {
         #[test]
         fn any_subset_of_any_batch_keeps_its_records_and_bounds(
@@ -161,17 +159,17 @@ mod tests {
             expected.retain(|record| records[record.offset as usize - 100].1);
             let kept: Vec<i64> = expected.iter().map(|record| record.offset).collect();
             let Some(max_timestamp_ms) = expected.iter().map(|record| record.timestamp_ms).max() else {
-                prop_assert!(thin(&batch, &kept).is_err(), "a batch is never empty");
+                prop_assert!(keeping(&batch, &kept).is_err(), "a batch is never empty");
                 return Ok(());
             };
-            let filtered = thin(&batch, &kept).unwrap();
+            let filtered = keeping(&batch, &kept).unwrap();
             prop_assert_eq!(&read_records(&filtered), &expected);
             let before = BatchHeader::parse(&batch).unwrap();
             let after = BatchHeader::parse(&filtered).unwrap();
             let BatchHeader { length, checksum, .. } = after;
             let record_count = kept.len() as i32;
             prop_assert_eq!(after, BatchHeader { length, checksum, record_count, max_timestamp_ms, ..before });
-            let again = thin(&filtered, &kept[..1]).unwrap();
+            let again = keeping(&filtered, &kept[..1]).unwrap();
             prop_assert_eq!(&read_records(&again)[..], &expected[..1]);
         }
 
@@ -181,15 +179,15 @@ mod tests {
             let mut batch = BatchBuilder::new().records(5).keyed().compression(compression, framing).build().to_vec();
             let at = at.index(batch.len());
             batch[at] = byte;
-            let _ = thin(&batch, &[1, 3]);
+            let _ = keeping(&batch, &[1, 3]);
         }
     }
 
     #[test]
     fn the_time_of_the_append_stays() {
         let batch = BatchBuilder::new().timestamps_ms(&[50, 70]).stored_log_append_time(900).build();
-        assert_eq!(BatchHeader::parse(&thin(&batch, &[0]).unwrap()).unwrap().max_timestamp_ms, 900);
-        assert!(thin(&batch, &[0, 2]).is_err(), "there is no such record");
+        assert_eq!(BatchHeader::parse(&keeping(&batch, &[0]).unwrap()).unwrap().max_timestamp_ms, 900);
+        assert!(keeping(&batch, &[0, 2]).is_err(), "there is no such record");
     }
 
     #[test]
@@ -201,7 +199,7 @@ mod tests {
         let mut hashes = Vec::new();
         for compression in [StoredCompression::Uncompressed, StoredCompression::Snappy] {
             let batch = encode(&records, Sequence::NONE, compression);
-            for_each_key::<_, BatchError>(&batch, &Allowance::new(Effort::Full), &hasher, |record| {
+            for_each_key::<_, BatchError>(&batch, &Allowance::full(), &hasher, |record| {
                 hashes.push(siphasher::sip128::Hasher128::finish128(&record.key.unwrap()).as_u64());
                 Ok(())
             })

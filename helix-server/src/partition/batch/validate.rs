@@ -138,11 +138,7 @@ pub(crate) fn validate_fully(
     validate(records, rules, sides, if is_unpacked_again { Effort::Full } else { Effort::Check })
 }
 
-/// Like [`validate_produce`], for threads that must not block. Returns `None` if validation would take long.
-pub fn validate_if_quick(records: &Bytes, rules: &ProduceRules) -> Option<Result<ValidBatch, BatchError>> {
-    Some(validate_quickly(records, rules, [false; 2])?.map(|(batch, _)| batch))
-}
-
+/// Like [`validate_fully`], for threads that must not block. Returns `None` if validation would take long.
 pub(crate) fn validate_quickly(
     records: &Bytes,
     rules: &ProduceRules,

@@ -100,13 +100,8 @@ impl Refusals {
         self.missed_since = Some(now);
     }
 
-    /// Records a refused batch that its producer will send again. All batches count as one connection's.
-    pub fn note(&mut self, batch: SentBatch, now: Instant) {
-        self.note_in_turn(batch, Arrival::default(), now);
-    }
-
     /// Records a batch that the shard has refused, after all earlier ones of its connection.
-    pub(crate) fn note_in_turn(&mut self, batch: SentBatch, arrival: Arrival, now: Instant) {
+    pub(crate) fn note(&mut self, batch: SentBatch, arrival: Arrival, now: Instant) {
         if let Some(refused) = self.producers.get_mut(&batch.producer_id)
             && refused.is_for(&batch, now)
             && refused.goes_back(&batch, arrival)
@@ -134,13 +129,7 @@ impl Refusals {
     }
 
     /// Whether this batch must wait, because an earlier one of its producer was refused, or may have been.
-    /// All batches count as one connection's.
-    pub fn blocks(&self, batch: &SentBatch, now: Instant) -> bool {
-        self.blocks_arrival(batch, Arrival::default(), now)
-    }
-
-    /// Like [`Self::blocks`], for a batch from any connection.
-    pub(crate) fn blocks_arrival(&self, batch: &SentBatch, arrival: Arrival, now: Instant) -> bool {
+    pub(crate) fn blocks(&self, batch: &SentBatch, arrival: Arrival, now: Instant) -> bool {
         let may_follow_missed =
             batch.first_sequence != 0 && self.missed_since.is_some_and(|since| is_fresh(since, now));
         match self.producers.get(&batch.producer_id).filter(|refused| refused.is_for(batch, now)) {
@@ -235,29 +224,35 @@ mod tests {
     #[test]
     fn a_producer_must_repeat_from_the_first_refused_batch() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
-        assert!(!refusals.blocks(&sent(1, 7), now), "nothing was refused");
+        assert!(!refusals.blocks(&sent(1, 7), Arrival::default(), now), "nothing was refused");
         for sequence in [7, 8, 9] {
-            refusals.note(sent(1, sequence), now);
+            refusals.note(sent(1, sequence), Arrival::default(), now);
         }
-        assert!(!refusals.blocks(&sent(1, 7), now));
-        assert!(refusals.blocks(&sent(1, 8), now) && refusals.blocks(&sent(1, 10), now));
-        assert!(!refusals.blocks(&sent(2, 10), now), "another producer");
-        assert!(!refusals.blocks(&SentBatch { epoch: 1, ..sent(1, 10) }, now), "a new epoch begins again");
+        assert!(!refusals.blocks(&sent(1, 7), Arrival::default(), now));
+        assert!(
+            refusals.blocks(&sent(1, 8), Arrival::default(), now)
+                && refusals.blocks(&sent(1, 10), Arrival::default(), now)
+        );
+        assert!(!refusals.blocks(&sent(2, 10), Arrival::default(), now), "another producer");
+        assert!(
+            !refusals.blocks(&SentBatch { epoch: 1, ..sent(1, 10) }, Arrival::default(), now),
+            "a new epoch begins again"
+        );
         refusals.clear(1);
-        assert!(!refusals.blocks(&sent(1, 8), now));
+        assert!(!refusals.blocks(&sent(1, 8), Arrival::default(), now));
     }
 
     #[test]
     fn a_batch_that_the_producer_abandons_does_not_block_it() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         for sequence in [7, 8, 9] {
-            refusals.note(sent(1, sequence), now);
+            refusals.note(sent(1, sequence), Arrival::default(), now);
         }
         // The producer has abandoned the batch at 7. The next one is refused once more and then counts as the
         // first.
-        assert!(refusals.blocks(&sent(1, 8), now));
-        refusals.note(sent(1, 8), now);
-        assert!(!refusals.blocks(&sent(1, 8), now));
+        assert!(refusals.blocks(&sent(1, 8), Arrival::default(), now));
+        refusals.note(sent(1, 8), Arrival::default(), now);
+        assert!(!refusals.blocks(&sent(1, 8), Arrival::default(), now));
     }
 
     #[test]
@@ -266,21 +261,20 @@ mod tests {
         let mut requests = 100..;
         let mut on = |connection| Arrival { connection, request: requests.next().unwrap() };
         for sequence in [0, 1] {
-            (0..50).for_each(|connection| refusals.note_in_turn(sent(1, sequence), on(connection), now));
+            (0..50).for_each(|connection| refusals.note(sent(1, sequence), on(connection), now));
         }
-        assert!(refusals.blocks_arrival(&sent(1, 1), on(50), now));
-        assert!(!refusals.blocks_arrival(&sent(1, 1), on(50), now + REFUSAL_LIFETIME), "no copy prolongs it");
-        refusals.note_in_turn(sent(1, 1), on(49), now);
-        assert!(!refusals.blocks_arrival(&sent(1, 1), on(49), now));
+        assert!(refusals.blocks(&sent(1, 1), on(50), now));
+        assert!(!refusals.blocks(&sent(1, 1), on(50), now + REFUSAL_LIFETIME), "no copy prolongs it");
+        refusals.note(sent(1, 1), on(49), now);
+        assert!(!refusals.blocks(&sent(1, 1), on(49), now));
     }
 
     #[test]
     fn a_new_leader_takes_a_retry_on_a_new_connection_but_no_copy_on_an_old_one() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         refusals.start_leadership(now);
-        refusals.note_in_turn(sent(1, 5), Arrival { connection: 1, request: 10 }, now);
-        let blocks =
-            |connection| refusals.blocks_arrival(&sent(1, 5), Arrival { connection, request: 12 }, now);
+        refusals.note(sent(1, 5), Arrival { connection: 1, request: 10 }, now);
+        let blocks = |connection| refusals.blocks(&sent(1, 5), Arrival { connection, request: 12 }, now);
         assert_eq!([1, 2, 11].map(blocks), [false, true, false]);
     }
 
@@ -288,13 +282,16 @@ mod tests {
     fn a_new_leader_makes_unknown_producers_repeat() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         refusals.start_leadership(now);
-        assert!(!refusals.blocks(&sent(1, 0), now), "nothing comes before sequence 0");
-        assert!(refusals.blocks(&sent(1, 5), now));
-        refusals.note(sent(1, 5), now);
-        assert!(!refusals.blocks(&sent(1, 5), now), "it has nothing earlier to send");
-        assert!(!refusals.blocks(&sent(1, 4), now), "an earlier batch was refused elsewhere");
+        assert!(!refusals.blocks(&sent(1, 0), Arrival::default(), now), "nothing comes before sequence 0");
+        assert!(refusals.blocks(&sent(1, 5), Arrival::default(), now));
+        refusals.note(sent(1, 5), Arrival::default(), now);
+        assert!(!refusals.blocks(&sent(1, 5), Arrival::default(), now), "it has nothing earlier to send");
         assert!(
-            !refusals.blocks(&sent(2, 5), now + REFUSAL_LIFETIME),
+            !refusals.blocks(&sent(1, 4), Arrival::default(), now),
+            "an earlier batch was refused elsewhere"
+        );
+        assert!(
+            !refusals.blocks(&sent(2, 5), Arrival::default(), now + REFUSAL_LIFETIME),
             "refused producers have repeated their batches by now"
         );
     }
@@ -307,9 +304,9 @@ mod tests {
         refusals.start_leadership(now);
         for _ in 0..6 {
             waiting.retain(|&id| {
-                let refused = refusals.blocks(&sent(id, 5), now);
+                let refused = refusals.blocks(&sent(id, 5), Arrival::default(), now);
                 if refused {
-                    refusals.note(sent(id, 5), now);
+                    refusals.note(sent(id, 5), Arrival::default(), now);
                 } else {
                     refusals.clear(id);
                 }
@@ -318,7 +315,7 @@ mod tests {
             assert!(refusals.producers.len() <= MAX_PRODUCERS);
         }
         assert!(waiting.is_empty(), "{} producers still wait", waiting.len());
-        refusals.note(sent(1, 5), now);
+        refusals.note(sent(1, 5), Arrival::default(), now);
         refusals.expire(now + REFUSAL_LIFETIME);
         assert!(refusals.producers.is_empty());
     }

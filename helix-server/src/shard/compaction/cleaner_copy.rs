@@ -14,7 +14,7 @@ use super::error::CompactionError;
 use super::parts::{CompactionParts, STEP_UNPACKED_BYTES, Steps};
 use super::segment_writer::SegmentWriter;
 use super::select::{Count, Survivors};
-use crate::partition::batch::thin::filter_batch;
+use crate::partition::batch::thin::thin;
 use crate::partition::batch::{Allowance, BatchHeader, Compression, Effort, newest_record};
 use crate::partition::clean_section::{CleanedSegment, LOOK_AGAIN};
 use crate::partition::compaction_status::KeptBatch;
@@ -177,7 +177,7 @@ impl CleanerCopy {
         }
         let is_whole = is_unreadable || kept.count == header.record_count as usize;
         let offsets = kept.iter().map(|position| header.base_offset + position as i64);
-        let batch = match (!is_whole).then(|| filter_batch(&batch, offsets, allowance)).transpose() {
+        let batch = match (!is_whole).then(|| thin(&batch, offsets, allowance)).transpose() {
             Ok(filtered) => filtered.unwrap_or(batch),
             Err(error) => self.keep_whole(KeptBatch::new(&header, &error)).map(|()| batch)?,
         };

@@ -93,7 +93,8 @@ fn refuse(head: &RequestHead, body: &Bytes) -> Option<ProduceOutline> {
         let mut reader = FrameReader::new(&body[..]);
         RUNTIME.block_on(produce_outline::read(&mut reader, body.len(), version)).ok()
     })?;
-    let Outcome::Response(response) = api::refused_produce(head.correlation_id, version, topics.clone())
+    let Outcome::Response(response) =
+        api::refused_produce(head.correlation_id, version, topics.clone(), std::time::Duration::ZERO)
     else {
         panic!("a refusal can't be encoded");
     };

@@ -53,7 +53,7 @@ fn run(input: &[u8]) {
     LazyLock::force(&USERS);
     if *mechanism == Mechanism::OauthBearer {
         let no_keys = JwkSet { keys: Vec::new() };
-        let checked = oauth::token(rest).and_then(|token| oauth::check(token, &no_keys, &OAUTH, 0));
+        let checked = oauth::token(rest).and_then(|token| oauth::verify(token, &no_keys, &OAUTH, 0));
         return assert!(checked.is_err());
     }
     let mut login = Login::new(*mechanism);

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use helix_raft::{HardState, Membership};
 use helix_server::controller::commands::{
-    BrokerRegistration, ClientListener, CommandError, ConfigChange, ConfigOperation, ConfigSubject,
-    LevelChange, ListChange, MetadataCommand, NewTopic, NodeRegistration,
+    BrokerRegistration, ClientListener, ConfigChange, ConfigOperation, ConfigSubject, LevelChange,
+    ListChange, MetadataCommand, NewTopic, NodeRegistration,
 };
 use helix_server::controller::image::ClusterImage;
 use helix_server::controller::machine::MetadataMachine;
@@ -220,7 +220,7 @@ fn apply(node: &mut Node, input: &[u8]) -> bool {
         let Some((length, behind)) = rest.split_first_chunk() else { break };
         let (command, next) = behind.split_at(usize::from(u16::from_le_bytes(*length)).min(behind.len()));
         let before = node.machine.checkpoint();
-        let is_early = is_above_level(&node.machine, command);
+        let is_early = node.machine.is_above_level(command);
         if matches!(node.machine.apply(Index(index), command), Ok(Ok(_))) {
             is_possible &= !is_early;
         } else {
@@ -230,11 +230,6 @@ fn apply(node: &mut Node, input: &[u8]) -> bool {
         rest = next;
     }
     is_possible
-}
-
-fn is_above_level(machine: &MetadataMachine, command: &[u8]) -> bool {
-    let in_force = machine.image().levels().helix();
-    matches!(machine.admit(command), Err(CommandError::AboveLevel { needed, .. }) if needed > in_force)
 }
 
 fn survives_checkpoint(node: &Node) {

@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use helix_server::config::{StoredCompression, TimestampRule};
+use helix_server::partition::batch::stored::for_each_record;
 use helix_server::partition::batch::{
-    BatchError, BatchHeader, Compression, Marker, NO_TIMESTAMP, ProduceRules, Producer, ValidBatch,
-    first_at_or_after, record_of_max_timestamp, thin, validate_produce,
+    Allowance, BatchError, BatchHeader, Compression, Marker, NO_TIMESTAMP, ProduceRules, Producer,
+    ValidBatch, first_at_or_after, newest_record, thin, validate_produce,
 };
 
 use super::batches::{self, NOW_MS};
@@ -105,7 +106,7 @@ fn store(sent: &Bytes, valid: &ValidBatch) {
     assert_eq!(header.checksum, crc32c::crc32c(&stored[21..]));
     assert_eq!(header.next_offset() - BASE_OFFSET, i64::from(header.record_count));
     search(&stored);
-    let read = thin::for_each_record::<BatchError>(&stored, |_| Ok(()));
+    let read = for_each_record::<BatchError>(&stored, |_| Ok(()));
     if !matches!(read, Err(BatchError::DecompressedTooLarge { .. })) {
         read.expect("a valid batch has sound records");
         readable(&stored, &header);
@@ -114,7 +115,7 @@ fn store(sent: &Bytes, valid: &ValidBatch) {
 
 /// Reads the records of a valid batch.
 fn readable(stored: &Bytes, header: &BatchHeader) {
-    let newest = record_of_max_timestamp(stored).expect("valid records can be read");
+    let newest = newest_record(stored, &Allowance::full()).expect("valid records can be read");
     let newest = newest.filter(|newest| newest.timestamp_ms > NO_TIMESTAMP);
     // As in Kafka, the maximum is -1 if no record has a timestamp or if all are older than that. A search
     // then finds none of them.
@@ -122,15 +123,16 @@ fn readable(stored: &Bytes, header: &BatchHeader) {
     if let Some(newest) = newest {
         assert!((BASE_OFFSET..header.next_offset()).contains(&newest.offset));
         assert_eq!(newest.timestamp_ms, header.max_timestamp_ms);
-        let found = first_at_or_after(stored, header.max_timestamp_ms, 0).expect("valid records can be read");
+        let found = first_at_or_after(stored, header.max_timestamp_ms, 0, &Allowance::full())
+            .expect("valid records can be read");
         assert_eq!(found.map(|found| found.timestamp_ms), Some(header.max_timestamp_ms));
     }
 }
 
 fn search(batch: &Bytes) {
     at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || {
-        let _ = record_of_max_timestamp(batch);
-        let _ = first_at_or_after(batch, NOW_MS + 1, 0);
+        let _ = newest_record(batch, &Allowance::full());
+        let _ = first_at_or_after(batch, NOW_MS + 1, 0, &Allowance::full());
     });
     compact(batch);
 }
@@ -139,14 +141,16 @@ fn search(batch: &Bytes) {
 fn compact(batch: &Bytes) {
     let offsets = |batch: &[u8]| {
         let mut offsets = Vec::new();
-        let read = thin::for_each_record::<BatchError>(batch, |record| {
+        let read = for_each_record::<BatchError>(batch, |record| {
             offsets.push(record.offset);
             Ok(())
         });
         read.map(|()| offsets)
     };
     let kept: Vec<i64> = offsets(batch).unwrap_or_default().into_iter().step_by(2).collect();
-    if let Ok(filtered) = at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || thin::thin(batch, &kept)) {
+    if let Ok(filtered) = at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || {
+        thin::thin(batch, kept.iter().copied(), &Allowance::full())
+    }) {
         assert_eq!(offsets(&filtered), Ok(kept));
     }
 }

@@ -137,7 +137,7 @@ impl Disk for Trapped<RealDisk> {
 }
 
 impl Platform for Trapped<OperatingSystem> {
-    fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
+    fn open_log_dir(&self, path: &Path, _count: usize) -> Result<DataDir, OpenDataDirError> {
         let root = RealDisk::new(path).unwrap();
         let wal = Trapped(root.subdirectory(WAL_DIRECTORY).unwrap(), Arc::clone(&self.1));
         let lock = root.lock("lock").unwrap();

@@ -66,10 +66,10 @@ impl World {
             }
             Step::Decide { is_refused } => {
                 let (batch, arrival) = self.queue.pop_front()?;
-                if !is_refused && !self.refusals.blocks_arrival(&batch, arrival, self.now) {
+                if !is_refused && !self.refusals.blocks(&batch, arrival, self.now) {
                     return Some(batch.first_sequence);
                 }
-                self.refusals.note_in_turn(batch, arrival, self.now);
+                self.refusals.note(batch, arrival, self.now);
             }
         }
         None

@@ -13,7 +13,6 @@ const TAGS: u8 = 6;
 
 /// The response of one API.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ResponseCheck {
     /// The versions of the decoder.
     pub versions: RangeInclusive<i16>,
