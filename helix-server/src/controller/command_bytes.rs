@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use helix_raft::{GroupId, Incarnation, Index, Position, ReplicaId, Takeover, Term};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::access::{AclChange, UserChange};
@@ -29,6 +30,7 @@ use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind
 use crate::security::oidc::Identity;
 use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, Rate};
 use crate::security::scram::ScramHash;
+use crate::variants::assert_pinned;
 
 const NODE: NodeId = NodeId(1);
 const DISK: ReplicaId = ReplicaId(9);
@@ -56,9 +58,10 @@ fn pin_earlier(command: MetadataCommand, parts: &[&[u8]]) {
     pin(&Command::Earlier(command), parts);
 }
 
-/// Checks that the variants have the positions 0, 1, 2 and so on.
+/// Checks that the variants have the positions 0, 1, 2 and so on, and that there are no others.
 #[track_caller]
-fn pin_positions<T: Serialize>(variants: &[T]) {
+fn pin_positions<T: Serialize + DeserializeOwned>(variants: &[T]) {
+    assert_pinned::<T>(variants.len());
     let positions: Vec<u8> = variants.iter().map(|variant| bytes(variant)[0]).collect();
     assert_eq!(positions, Vec::from_iter((0..).take(variants.len())));
 }
@@ -94,6 +97,14 @@ fn registration() -> NodeRegistration {
 
 const REGISTRATION_BYTES: &[u8] =
     b"\x02\x09\x03\x04\x01\x01p\x05\x01\x01n\x01s\x01h\x06\x01\x01r\x010\x01\x0dhelix.version\x01\x18";
+
+#[test]
+fn every_command_and_result_is_pinned() {
+    assert_pinned::<MetadataCommand>(17);
+    assert_pinned::<Command>(26);
+    assert_pinned::<SessionChange>(2);
+    assert_pinned::<CommandOutcome>(4);
+}
 
 #[test]
 fn commands_of_the_first_level_keep_their_bytes() {
@@ -280,7 +291,7 @@ fn outcomes_keep_their_bytes() {
 fn errors_keep_their_bytes() {
     let (node, reason, feature) = (NODE, || text('r'), || text('f'));
     let (level, in_force) = (Level(5), Level(4));
-    let pinned: [(CommandError, &[u8]); 18] = [
+    let pinned: [(CommandError, &[u8]); 20] = [
         (CommandError::TopicExists { name: text('t') }, &[0, 1, b't']),
         (CommandError::UnknownTopic, &[1]),
         (CommandError::NotAnIncrease { current: 3, requested: 2 }, &[2, 6, 4]),
@@ -302,7 +313,10 @@ fn errors_keep_their_bytes() {
         (CommandError::UnknownNode { node }, &[15, 2]),
         (CommandError::NodeNeeded { node, reason: reason() }, &[16, 2, 1, b'r']),
         (CommandError::JoinRefused { node, reason: reason() }, &[17, 2, 1, b'r']),
+        (CommandError::TouchesBans, &[18]),
+        (CommandError::Undecodable { reason: reason() }, &[19, 1, b'r']),
     ];
+    assert_pinned::<CommandError>(pinned.len());
     for (error, expected) in pinned {
         assert_eq!(bytes(&error), expected, "{error:?}");
     }
