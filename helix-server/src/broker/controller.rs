@@ -21,9 +21,7 @@ use crate::controller::later_commands::Command;
 use crate::controller::proposed::Proposed;
 use crate::env::Env;
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::peers::control::ControlMessage;
-use crate::peers::hello::Protocol;
 use crate::shard::Shards;
 use crate::watch;
 
@@ -149,7 +147,7 @@ impl Controller {
         let payload = Bytes::from(command.encode());
         let mut uncertain = false;
         loop {
-            match self.attempt(payload.clone(), command.level(), deadline).await {
+            match self.attempt(payload.clone(), deadline).await {
                 Some(Proposed::Applied { index, result }) => {
                     // Producer ids are valid without the image.
                     let needs_image = !matches!(result, Ok(CommandOutcome::ProducerIds { .. }));
@@ -187,7 +185,7 @@ impl Controller {
     }
 
     /// Waits until the image has every command that was confirmed before this call. Concurrent callers share
-    /// a barrier, which is a command without effect. Needs [`Level::HEALING`].
+    /// a barrier, which is a command without effect.
     pub(crate) async fn catch_up(&self) -> Result<(), SubmitError> {
         let ControllerContext { barrier_begun, barrier_ended, applied, .. } = &*self.shared;
         let (too_early, barrier) = (barrier_begun.load(Ordering::SeqCst), Command::Release(Vec::new()));
@@ -196,7 +194,7 @@ impl Controller {
             let (number, until) =
                 (barrier_begun.fetch_add(1, Ordering::SeqCst) + 1, Instant::now() + ATTEMPT_TIMEOUT);
             if let Some(Proposed::Applied { index, result }) =
-                self.attempt(barrier.encode().into(), barrier.level(), until).await
+                self.attempt(barrier.encode().into(), until).await
             {
                 result?;
                 applied
@@ -211,7 +209,7 @@ impl Controller {
     }
 
     /// Tries once with the current leader. Returns `None` without a response.
-    async fn attempt(&self, payload: Bytes, level: Level, deadline: Instant) -> Option<Proposed> {
+    async fn attempt(&self, payload: Bytes, deadline: Instant) -> Option<Proposed> {
         let mut changes = self.shared.leaders.watch();
         changes.mark_unchanged();
         let leader = self.shared.leaders.get(METADATA_GROUP).and_then(|info| info.leader);
@@ -220,7 +218,7 @@ impl Controller {
             Some(leader) if leader == self.shared.me => {
                 tokio::time::timeout_at(until, self.shared.shards.propose_metadata(payload)).await.ok()
             }
-            Some(leader) => self.forward(leader, payload, level, until).await,
+            Some(leader) => self.forward(leader, payload, until).await,
             None => None,
         };
         if !matches!(answer, Some(Proposed::Applied { .. })) {
@@ -231,18 +229,9 @@ impl Controller {
         answer
     }
 
-    async fn forward(
-        &self,
-        leader: ReplicaId,
-        command: Bytes,
-        level: Level,
-        until: Instant,
-    ) -> Option<Proposed> {
-        let node = self.shared.cluster.node_of(leader)?;
-        if level > Level::FIRST && self.shared.cluster.protocol_with(node) == Protocol::FIRST {
-            // The first release would append the command without knowing it.
-            return None;
-        }
+    async fn forward(&self, leader: ReplicaId, command: Bytes, until: Instant) -> Option<Proposed> {
+        let node =
+            self.shared.cluster.node_of(leader).filter(|node| self.shared.cluster.is_connected(*node))?;
         let send = |id| {
             self.shared
                 .cluster
@@ -257,9 +246,8 @@ impl Controller {
         let controller = self.clone();
         self.shared.env.spawn(async move {
             let proposed = controller.shared.shards.propose_metadata(Bytes::from(command)).await;
-            let cluster = &controller.shared.cluster;
-            let answer = proposed.encode_for(cluster.protocol_with(from));
-            cluster.send_control(from, &ControlMessage::Reply { id: request, outcome: answer });
+            let reply = ControlMessage::Reply { id: request, outcome: proposed.encode() };
+            controller.shared.cluster.send_control(from, &reply);
         });
     }
 

@@ -10,7 +10,6 @@ use super::Broker;
 use super::later_request::LaterRequest;
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
-use crate::peers::hello::Protocol;
 use crate::shard::mailbox::ShardMessage;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -28,7 +27,7 @@ impl Broker {
             for leader in self
                 .image()
                 .brokers()
-                .filter(|it| self.parts.cluster.protocol_with(it.node) >= Protocol::CONDITIONS)
+                .filter(|it| self.parts.cluster.is_connected(it.node))
                 .collect::<Vec<_>>()
             {
                 let led = self.leaders().groups_of(leader.replica).into_iter();

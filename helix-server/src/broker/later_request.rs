@@ -1,5 +1,4 @@
-//! The requests on the control lane from [`Protocol::HEALING`] on. The public `LeaderRequest` gets no new
-//! variants, because other programs match all of them.
+//! The requests on the control lane that declare the type of their response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +30,7 @@ pub(super) enum LaterRequest {
     TierSample(Returns<TierSample>),
     /// Report the leader epoch and the log start of those of these partitions that the node leads.
     LogStarts(Vec<GroupId>, Returns<BTreeMap<GroupId, (i32, i64)>>),
-    /// Report the node's conditions and clock.
+    /// Report the node's conditions and clock. [`Self::HealthWithStore`] has taken its place.
     Health(Returns<(HealthReport, Reading)>),
     /// Accept the last step of the node's clock.
     AcceptClock(Returns<()>),
@@ -55,14 +54,18 @@ impl LaterRequest {
     /// The protocol version below which no node knows this request. Such nodes don't get the request.
     pub(super) const fn since(&self) -> Protocol {
         match self {
-            Self::Load(..) | Self::TierReports(..) | Self::TierSample(_) | Self::LogStarts(..) => {
-                Protocol::HEALING
-            }
-            Self::Health(_) | Self::AcceptClock(_) => Protocol::CONDITIONS,
-            Self::HealthWithStore(_) | Self::Stopping(..) => Protocol::STORES,
-            Self::LeadersDigest(..) => Protocol::DIGESTS,
-            Self::Impaired(_) | Self::Refill(..) => Protocol::LOG_DIRS,
-            Self::Download(..) => Protocol::RECOVERY,
+            Self::Load(..)
+            | Self::TierReports(..)
+            | Self::TierSample(_)
+            | Self::LogStarts(..)
+            | Self::Health(_)
+            | Self::AcceptClock(_)
+            | Self::HealthWithStore(_)
+            | Self::Stopping(..)
+            | Self::LeadersDigest(..)
+            | Self::Impaired(_)
+            | Self::Refill(..)
+            | Self::Download(..) => Protocol::OLDEST,
             Self::StopTurn(_) => Protocol::SAFE_DEFAULTS,
         }
     }

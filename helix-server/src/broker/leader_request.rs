@@ -24,7 +24,6 @@ use crate::cluster::health::HealthReport;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
-use crate::controller::room::Room;
 use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
 use crate::env::clock::Reading;
@@ -70,21 +69,8 @@ pub enum LeaderRequest {
     HighWatermarks(Vec<GroupId>),
     /// Report the logs of the node's replicas of these groups.
     Standings(Vec<GroupId>),
-    /// Report what the node holds and moves.
+    /// Report what the node holds and moves. `LaterRequest::Load` has taken its place.
     Load(Detail),
-}
-
-impl LeaderRequest {
-    /// The protocol version that added this request.
-    const fn since(&self) -> Protocol {
-        match self {
-            Self::TransferLeadership { .. } | Self::Quorum => Protocol::FIRST,
-            Self::ChangingMembers { .. } | Self::Readiness => Protocol::TOLERANT,
-            Self::HighWatermarks(_) => Protocol::QUERIES,
-            Self::Standings(_) => Protocol::TAKEOVERS,
-            Self::Load(_) => Protocol::MOVES,
-        }
-    }
 }
 
 /// The number of partitions that a response names.
@@ -183,7 +169,7 @@ impl LeaderRequests {
         if node == self.shared.node {
             return tokio::time::timeout_at(until, self.handle(request)).await.ok();
         }
-        if request.since() > self.shared.cluster.protocol_with(node) {
+        if !self.shared.cluster.is_connected(node) {
             return None;
         }
         decode_response(node, &self.exchange(node, versioned::encode(&request), until).await?)
@@ -263,30 +249,19 @@ impl LeaderRequests {
         if node == self.shared.node {
             return tokio::time::timeout_at(until, self.measure(detail)).await.ok();
         }
-        if self.shared.cluster.protocol_with(node) >= Protocol::HEALING {
-            return self.ask(node, |it| LaterRequest::Load(detail, it), until).await;
+        if !self.shared.cluster.is_connected(node) {
+            return None;
         }
-        let detail = if detail == Detail::Sums { Detail::Sizes } else { detail };
-        match self.call(node, LeaderRequest::Load(detail), until).await? {
-            LeaderResponse::Load(load) => {
-                Some(DiskLoad { room: Room::flat(load.room_bytes), load, damaged: [].into() })
-            }
-            _ => None,
-        }
+        self.ask(node, |it| LaterRequest::Load(detail, it), until).await
     }
 
-    /// The conditions and the clock of another node; `None` if it does not tell.
+    /// The conditions and the clock of another node; `None` if it does not respond.
     pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
-        let protocol = self.shared.cluster.protocol_with(node);
-        if protocol >= Protocol::STORES {
-            let (mut report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
-            if report.findings.iter().any(|it| it.is_of_log_dir()) {
-                report.impaired = Arc::new(self.ask(node, LaterRequest::Impaired, until).await?);
-            }
-            return Some((HealthReport { store, ..report }, reading));
+        let (mut report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
+        if report.findings.iter().any(|it| it.is_of_log_dir()) {
+            report.impaired = Arc::new(self.ask(node, LaterRequest::Impaired, until).await?);
         }
-        (protocol >= Protocol::CONDITIONS).then_some(())?;
-        self.ask(node, LaterRequest::Health, until).await
+        Some((HealthReport { store, ..report }, reading))
     }
 
     /// What another node knows of the leaderships of this one.
@@ -335,7 +310,7 @@ impl LeaderRequests {
     }
 
     /// Asks a node which partitions are changing their members. Returns their number and the names of some;
-    /// `None` if the node does not respond, or is of the first release.
+    /// `None` if the node does not respond.
     pub(crate) async fn changing_members(
         &self,
         node: NodeId,
@@ -353,17 +328,13 @@ impl LeaderRequests {
     /// # Errors
     /// Says why it is not ready.
     pub(crate) async fn ready_for(&self, node: NodeId, until: Instant) -> Result<Duration, String> {
-        if let Some(connected) = self.shared.cluster.first_release_connected_for(node) {
-            // The first release doesn't know the request. What the node lacks shows in the in-sync replicas.
-            return Ok(connected);
-        }
         match self.call(node, LeaderRequest::Readiness, until).await {
             Some(LeaderResponse::Readiness(ready)) => ready.map(Duration::from_millis),
             _ => Err("it doesn't respond".to_owned()),
         }
     }
 
-    /// How far a node is with its stop, and for how long it has been ready, if it is. Earlier releases stop
+    /// How far a node is with its stop, and for how long it has been ready, if it is. Nodes of 0.4.0 stop
     /// without waiting for their turn.
     pub(crate) async fn stop_turn(&self, node: NodeId, until: Instant) -> (Turn, Option<Duration>) {
         if self.shared.cluster.is_older(node, Protocol::SAFE_DEFAULTS) {
@@ -380,10 +351,7 @@ impl LeaderRequests {
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
         let (requests, request) = (self.clone(), request.to_vec());
         // Health requests must not wait for busy workers. Others could delay the heartbeats on this thread.
-        let is_health =
-            [Returns::request(LaterRequest::Health), Returns::request(LaterRequest::HealthWithStore)]
-                .iter()
-                .any(|it| it.encode() == request);
+        let is_health = Returns::request(LaterRequest::HealthWithStore).encode() == request;
         let runtime = if is_health { &Handle::current() } else { &self.shared.workers };
         self.shared.env.spawn_on(runtime, async move {
             match requests.answer(&request).await {
@@ -448,7 +416,7 @@ impl LeaderRequests {
         groups: Vec<GroupId>,
         until: Instant,
     ) -> Vec<(GroupId, u64)> {
-        if self.shared.cluster.protocol_with(leader) < Protocol::LOG_DIRS {
+        if !self.shared.cluster.is_connected(leader) {
             return Vec::new();
         }
         let disk = self.shared.cluster.own_disk();

@@ -16,7 +16,6 @@ use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 use crate::ops::tier_report::{TierReport, TierSample};
 use crate::ordered::CollectOrdered;
-use crate::peers::hello::Protocol;
 
 /// Pages and commands show the rest without a slow node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,18 +67,7 @@ impl Broker {
 
     pub(crate) async fn tier_warnings(&self) -> Vec<Warning> {
         let samples = self.ask_about_tiers(REPORT_TIMEOUT, |_, it| LaterRequest::TierSample(it)).await;
-        let any_has_store = samples.iter().any(|(_, it)| it.has_store);
         let warning = |(node, sample): (NodeId, TierSample)| {
-            // Later releases have a condition for this.
-            if any_has_store && !sample.has_store && self.parts.cluster.is_older(node, Protocol::STORES) {
-                let advice =
-                    "As a leader, it can't upload, read or delete history. Restart it with --remote-store."
-                        .to_owned();
-                return Some(Warning {
-                    title: format!("Node {node} lacks the store of tiered topics"),
-                    advice,
-                });
-            }
             Some(Warning {
                 title: format!(
                     "Node {node} has {} problem(s) with the store of tiered topics",

@@ -50,5 +50,5 @@ pub(crate) struct RemoteUse {
     pub(crate) trimmed_bytes: u64,
 }
 
-/// The replicas that have anything in object storage; `None` from an earlier release.
+/// The replicas that have anything in object storage. The encoding has an option, which is always `Some`.
 pub(crate) type RemoteUsage = Option<Vec<(GroupId, RemoteUse)>>;

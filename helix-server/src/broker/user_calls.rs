@@ -85,11 +85,6 @@ impl UserCalls {
         Self { cluster, calls: Calls::new(env), callers: Mutex::default() }
     }
 
-    /// Whether a node is connected whose release doesn't know such requests.
-    pub(crate) fn are_unknown_to(&self, node: NodeId) -> bool {
-        self.cluster.is_older(node, Protocol::QUERIES)
-    }
-
     /// Sends a request to another node. Returns the encoded response with its header. A request that is held
     /// up on its way doesn't begin after this has reported a timeout.
     pub(crate) async fn call(
@@ -99,7 +94,7 @@ impl UserCalls {
         body: Bytes,
     ) -> Result<Bytes, UserCallError> {
         let (now, limit) = (Instant::now(), Duration::from_millis(request.limit_ms.into()));
-        let knows_expiry = self.cluster.protocol_with(node) >= Protocol::SAFE_DEFAULTS;
+        let knows_expiry = self.cluster.protocol_with(node).is_some_and(|it| it >= Protocol::SAFE_DEFAULTS);
         let part = match self.cluster.heard_by(node, now).filter(|_| knows_expiry) {
             // A quarter of the time is left for the request to take effect.
             Some(heard) => {

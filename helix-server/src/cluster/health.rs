@@ -29,7 +29,7 @@ pub(crate) struct HealthReport {
     pub(crate) traffic: Traffic,
     pub(crate) stalled_for_ms: u64,
     pub(crate) metadata_index: u64,
-    /// The store's report travels beside the rest, from `Protocol::STORES` on.
+    /// The store's report travels beside the rest.
     #[serde(skip)]
     pub(crate) store: Option<StoreReport>,
     /// Other nodes request this list only if a finding concerns a log directory.

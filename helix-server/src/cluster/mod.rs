@@ -10,7 +10,6 @@ pub(crate) mod stores;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use helix_raft::{GroupId, Incarnation, Message, ReplicaId};
 use parking_lot::Mutex;
@@ -124,15 +123,19 @@ impl ClusterLink {
         }
     }
 
-    /// The version of the messages that this node and another one use.
-    pub(crate) fn protocol_with(&self, node: NodeId) -> Protocol {
-        self.peers.as_ref().and_then(|peers| peers.protocol_with(node)).unwrap_or(Protocol::FIRST)
+    /// Whether there is a control connection to a node.
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        self.protocol_with(node).is_some()
+    }
+
+    /// The version of the messages that this node and another one use, while they are connected.
+    pub(crate) fn protocol_with(&self, node: NodeId) -> Option<Protocol> {
+        self.peers.as_ref()?.protocol_with(node)
     }
 
     /// Whether a node is connected whose release doesn't know this version of the messages.
     pub(crate) fn is_older(&self, node: NodeId, than: Protocol) -> bool {
-        let protocol = self.peers.as_ref().and_then(|peers| peers.protocol_with(node));
-        protocol.is_some_and(|protocol| protocol < than)
+        self.protocol_with(node).is_some_and(|protocol| protocol < than)
     }
 
     /// The disk and the supported feature levels of a node, if it is this one or connected.
@@ -154,9 +157,9 @@ impl ClusterLink {
         self.peers.as_ref()?.refusal_by(node)
     }
 
-    /// For how long a node of the first release has been connected; `None` for other nodes.
-    pub(crate) fn first_release_connected_for(&self, node: NodeId) -> Option<Duration> {
-        self.peers.as_ref()?.first_release_connected_for(node)
+    /// The nodes that run a release before 0.4.0.
+    pub(crate) fn outdated_nodes(&self) -> Vec<NodeId> {
+        self.peers.as_ref().map(|peers| peers.outdated_nodes()).unwrap_or_default()
     }
 
     /// Refuses nodes that do not support this level of `helix.version` from now on.

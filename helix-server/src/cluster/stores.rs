@@ -17,8 +17,6 @@ pub(crate) type Tokens = BTreeSet<(NodeId, u64)>;
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) is_alive: bool,
-    /// The peer runs a release without tokens, so this node doesn't wait for its proof.
-    pub(crate) is_older: bool,
     /// The peer's last report, if there was any.
     pub(crate) report: Option<StoreReport>,
 }
@@ -60,9 +58,7 @@ impl Stores {
             .values()
             .filter_map(|it| it.token().filter(|token| listed.contains(&(it.node, *token))))
             .collect();
-        let counted = || {
-            peers.iter().filter(|(_, it)| !it.is_older && it.report.as_ref().is_none_or(|it| it.has_store))
-        };
+        let counted = || peers.iter().filter(|(_, it)| it.report.as_ref().is_none_or(|it| it.has_store));
         let is_same = |peer: &Peer| {
             own.token.is_some_and(|own| peer.shares(own, listed) || planted("any-store-counts"))
         };
@@ -89,7 +85,7 @@ impl Stores {
     /// Whether a peer finds all objects that this node finds.
     pub(crate) fn is_same(&self, disk: ReplicaId) -> bool {
         let nobody_has_one = || self.report_of(disk).is_some() && self.reports().all(|it| !it.has_store);
-        self.same.contains(&disk) || self.peers.get(&disk).is_some_and(|it| it.is_older) || nobody_has_one()
+        self.same.contains(&disk) || nobody_has_one()
     }
 }
 
@@ -101,7 +97,7 @@ fn a_store_is_shared_if_most_nodes_find_each_other_there() {
         seen: seen.into(),
         ..StoreReport::default()
     };
-    let peer = |report| Peer { node: NodeId(2), is_alive: true, is_older: false, report };
+    let peer = |report| Peer { node: NodeId(2), is_alive: true, report };
     let (same, original, other) =
         (peer(Some(report(20, &[10]))), peer(Some(report(20, &[]))), peer(Some(report(21, &[10]))));
     for (peers, expected) in [
@@ -113,7 +109,7 @@ fn a_store_is_shared_if_most_nodes_find_each_other_there() {
         (vec![peer(None)], false),
         (vec![Peer { is_alive: false, ..peer(None) }], true),
         (vec![Peer { is_alive: false, node: NodeId(3), ..peer(None) }], false),
-        (vec![Peer { is_older: true, ..peer(None) }, peer(Some(StoreReport::default()))], true),
+        (vec![peer(Some(StoreReport::default()))], true),
     ] {
         let stores = Stores::compare(
             report(10, &[]),

@@ -11,7 +11,6 @@ use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::net::direct::{DirectError, OVER_QUOTA};
 use crate::peers::codec::user_call::UserRequest;
-use crate::peers::hello::Protocol;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
 /// How long another node may take to respond.
@@ -46,26 +45,17 @@ impl Viewer {
         decode::<Q>(key, version, response.chunks.concat().into())
     }
 
-    /// Why a node can't be asked in the name of this user: its release doesn't know such requests.
-    pub(super) fn is_out_of_reach(&self, node: NodeId) -> Option<Refusal> {
-        self.broker().parts.user_calls.are_unknown_to(node).then(|| {
-            let host = self.image.broker(node).map_or("an unknown host", |broker| &broker.host);
-            Refusal::unavailable(format!("only node {node} on {host} has this: open its console"))
-        })
-    }
-
     /// Refuses a node that can't be asked about its settings, or to delete records.
     pub(super) fn check_reach(&self, node: NodeId) -> Result<(), Refusal> {
-        let reason = match self.image.broker(node) {
-            _ if node == self.node() => return Ok(()),
-            None => return Err(Refusal::unknown(format!("there is no node {node}"))),
-            _ if !self.broker().is_running(node) => "is down: start it first",
-            _ if self.broker().parts.cluster.is_older(node, Protocol::ADMINISTRATION) => {
-                "runs an earlier release: upgrade it, or use helix-server configs or topics delete-records"
-            }
-            _ => return Ok(()),
-        };
-        Err(Refusal::unavailable(format!("node {node} {reason}")))
+        if node == self.node() {
+            Ok(())
+        } else if self.image.broker(node).is_none() {
+            Err(Refusal::unknown(format!("there is no node {node}")))
+        } else if self.broker().is_running(node) {
+            Ok(())
+        } else {
+            Err(Refusal::unavailable(format!("node {node} is down: start it first")))
+        }
     }
 
     async fn forward<Q: Guarded>(
@@ -74,9 +64,6 @@ impl Viewer {
         version: i16,
         request: &Q,
     ) -> Result<Q::Response, Refusal> {
-        if let Some(refusal) = self.is_out_of_reach(node) {
-            return Err(refusal);
-        }
         let (key, body) = encode(version, request)?;
         let session = self.client.session();
         let request = UserRequest {

@@ -49,13 +49,12 @@ pub(super) fn local(viewer: &Viewer, group: GroupId) -> Option<Arc<PartitionView
 /// The node that can serve a partition: this one if possible, else the leader.
 ///
 /// # Errors
-/// If there is none, or only a node of an earlier release that this one can't ask for the user.
+/// If there is none.
 pub(super) fn source(viewer: &Viewer, group: GroupId) -> Result<NodeId, Refusal> {
     if local(viewer, group).is_some() {
         return Ok(viewer.node());
     }
-    let leader = viewer.broker().live_leader(group).ok_or_else(Refusal::no_leader)?;
-    viewer.is_out_of_reach(leader).map_or(Ok(leader), Err)
+    viewer.broker().live_leader(group).ok_or_else(Refusal::no_leader)
 }
 
 /// The offsets at a spot. Partitions that can't be asked are missing.

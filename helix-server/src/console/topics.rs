@@ -93,7 +93,7 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
         row.lacking_replicas += usize::from(health.lacks_replicas());
         row.unknown += usize::from(!used.is_some_and(|used| used.best.is_current));
         row.unknown_replicas += health.replicas.saturating_sub(used.map_or(0, |used| used.replicas));
-        let remote = used.and_then(|used| used.remote(topic));
+        let remote = used.map(|used| used.remote);
         remote_bytes += remote.map_or(0, |it| it.bytes);
         row.unknown_remote += usize::from(sees_cluster && remote.is_none() && may_be_tiered(topic));
         let Some(used) = used else { continue };
@@ -210,9 +210,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             in_sync: health.in_sync,
             oldest: best.map(|best| best.oldest),
             newest: best.map(|best| best.newest),
-            bytes: used
-                .filter(|_| sees_cluster)
-                .and_then(|it| Some(it.best.bytes + it.remote(&topic)?.trimmed_bytes)),
+            bytes: used.filter(|_| sees_cluster).map(|it| it.best.bytes + it.remote.trimmed_bytes),
             compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view, level)),
             tiering: tiers.get(&partition.group).cloned(),
             losses: viewer.image.recoveries().losses_of(partition.group).to_vec(),

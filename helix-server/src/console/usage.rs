@@ -17,18 +17,11 @@ use crate::ops::journal::Rates;
 pub(super) struct PartitionUse {
     /// The replica that has got furthest.
     pub(super) best: ReplicaUse,
-    /// That of the same replica; `None` if its release doesn't tell.
-    remote: Option<RemoteUse>,
+    /// That of the same replica.
+    pub(super) remote: RemoteUse,
     /// The size of all replicas, and their number.
     pub(super) disk_bytes: u64,
     pub(super) replicas: usize,
-}
-
-impl PartitionUse {
-    /// `None` if that is unknown.
-    pub(super) fn remote(&self, topic: &TopicImage) -> Option<RemoteUse> {
-        self.remote.or_else(|| (!may_be_tiered(topic)).then(RemoteUse::default))
-    }
 }
 
 /// The history stays when tiering is turned off.
@@ -58,9 +51,9 @@ impl ClusterUse {
     }
 
     fn add(&mut self, node: NodeId, usage: Usage, remote: RemoteUsage) {
-        let remote: Option<HashMap<_, _>> = remote.map(HashMap::from_iter);
+        let remote: HashMap<_, _> = remote.into_iter().flatten().collect();
         for replica in usage.replicas {
-            let remote = remote.as_ref().map(|all| all.get(&replica.group).copied().unwrap_or_default());
+            let remote = remote.get(&replica.group).copied().unwrap_or_default();
             let new = PartitionUse { best: replica, remote, disk_bytes: 0, replicas: 0 };
             let known = self.partitions.entry(replica.group).or_insert(new);
             (known.disk_bytes, known.replicas) = (known.disk_bytes + replica.bytes, known.replicas + 1);

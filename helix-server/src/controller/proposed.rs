@@ -4,7 +4,6 @@ use helix_raft::Index;
 use serde::{Deserialize, Serialize};
 
 use super::commands::{CommandError, CommandOutcome, CommandResult};
-use crate::peers::hello::Protocol;
 use crate::versioned::{self, VersionedError};
 
 /// The response of a node to which a command was sent.
@@ -48,12 +47,9 @@ impl SentError {
 }
 
 impl Proposed {
-    /// Encodes the response for a node with which this one uses `protocol`.
+    /// Encodes the response.
     #[must_use]
-    pub fn encode_for(&self, protocol: Protocol) -> Vec<u8> {
-        if protocol < Protocol::TOLERANT {
-            return versioned::encode(self);
-        }
+    pub fn encode(&self) -> Vec<u8> {
         let sent: Sent = match self {
             Self::Applied { index, result } => Some((*index, result.clone().map_err(|e| SentError::of(&e)))),
             Self::NotLeader => None,
@@ -71,6 +67,7 @@ impl Proposed {
                 Some((index, result)) => Self::Applied { index, result: result.map_err(SentError::read) },
                 None => Self::NotLeader,
             }),
+            // 0.4.0 responds like this while its own connection to the caller is just coming up.
             _ => versioned::decode(bytes),
         }
     }
@@ -84,8 +81,8 @@ mod tests {
     fn responses_survive_encoding_for_every_release() {
         let refused = Proposed::Applied { index: Index(7), result: Err(CommandError::UnknownTopic) };
         for response in [refused, Proposed::NotLeader] {
-            for protocol in [Protocol::FIRST, Protocol::TOLERANT] {
-                assert_eq!(Proposed::decode(&response.encode_for(protocol)).unwrap(), response);
+            for bytes in [response.encode(), versioned::encode(&response)] {
+                assert_eq!(Proposed::decode(&bytes).unwrap(), response);
             }
         }
     }

@@ -10,7 +10,6 @@ use super::node_call::{CALL_BACKOFF, Callee};
 use super::transactions::call::{Answer, Granted, Origin, Request, TransactionError};
 use super::transactions_topic::TransactionCoordinators;
 use crate::ids::NodeId;
-use crate::peers::hello::Protocol;
 
 /// A request waits this long for a coordinator, and a former one passes requests on for as long.
 const HAND_OVER_TIME: Duration = Duration::from_secs(3);
@@ -35,10 +34,7 @@ impl TransactionCoordinators {
                 return answer;
             };
             if let Some(node) = broker.running_leader(partition.group).filter(|node| *node != broker.node()) {
-                let Some(epoch) = self
-                    .last_epoch_with(id, &request, sender)
-                    .filter(|_| !broker.parts.cluster.is_older(node, Protocol::HEALING))
-                else {
+                let Some(epoch) = self.last_epoch_with(id, &request, sender) else {
                     return answer;
                 };
                 match self.pass_on(node, id, &request, epoch).await {

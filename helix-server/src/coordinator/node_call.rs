@@ -120,7 +120,7 @@ pub(crate) enum ReportCall {
     History(Option<i64>, Returns<Excerpt>),
     /// Asks for the stalled consumers that the node knows of.
     Stalls(Returns<Vec<Stall>>),
-    /// Asks for the node's disk usage and traffic.
+    /// Asks for the node's disk usage and traffic. [`Self::WholeUsage`] has taken its place.
     Usage(Returns<Usage>),
     /// Asks for the traffic that leaves the node's rack. Needs `Level::ISR_SHRINKING`.
     Racks(Returns<Option<RackRates>>),
@@ -141,31 +141,33 @@ impl NodeCall {
             | Self::Ids(..)
             | Self::EmptyEnds(..)
             | Self::WrittenAt(..)
-            | Self::Report(ReportCall::History(..) | ReportCall::Stalls(_) | ReportCall::Usage(_)) => {
-                Protocol::QUERIES
-            }
-            Self::PassOn(..)
+            | Self::Report(
+                ReportCall::History(..)
+                | ReportCall::Stalls(_)
+                | ReportCall::Usage(_)
+                | ReportCall::Racks(_)
+                | ReportCall::WholeUsage(_)
+                | ReportCall::SharedObjects(_),
+            )
+            | Self::PassOn(..)
             | Self::Unread(..)
             | Self::Schemas(..)
             | Self::Progress(..)
             | Self::DeadLetters(..)
             | Self::Held(..)
-            | Self::RecordsEnds(..) => Protocol::HEALING,
-            Self::FirstFetch(..)
+            | Self::RecordsEnds(..)
+            | Self::FirstFetch(..)
             | Self::Archived(..)
             | Self::Access(_)
-            | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
-            Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
-            Self::Probe(..) => Protocol::PROBES,
-            Self::Outages(_)
+            | Self::Probe(..)
+            | Self::Outages(_)
             | Self::DamageEnd(..)
             | Self::FetchProbe(..)
             | Self::HasCommitted(..)
             | Self::Survey(_)
             | Self::Force(..)
             | Self::AllowVotes(..)
-            | Self::Report(ReportCall::SharedObjects(_))
-            | Self::BugReport(_) => Protocol::RECOVERY,
+            | Self::BugReport(_) => Protocol::OLDEST,
             Self::Fates(..) => Protocol::SAFE_DEFAULTS,
             Self::Readings(..) | Self::HasOutlasted(..) => Protocol::GAPS,
         }
@@ -271,12 +273,7 @@ impl<'a> Callee<'a> {
     }
 
     pub(crate) async fn send_probe(self, bytes: u32, limit: Duration) -> Option<()> {
-        let (callee, payload) = (Self { timeout: limit, ..self }, probe_payload(bytes));
-        if callee.broker.parts.cluster.is_older(callee.node, Protocol::PROBES) {
-            // An earlier release takes the bytes for the name of a share group, and knows nothing of that.
-            return callee.archived(&payload, BTreeSet::new()).await.map(drop);
-        }
-        callee.ask(|it| NodeCall::Probe(payload, it)).await
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Probe(probe_payload(bytes), it)).await
     }
 
     pub(crate) async fn fetch_probe(self, bytes: u32, limit: Duration) -> Option<()> {

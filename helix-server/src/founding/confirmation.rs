@@ -14,6 +14,8 @@ pub(super) enum Listed {
     /// The first attempt to connect has not ended.
     Untried,
     Silent,
+    /// A release before 0.4.0, which may have the data of any cluster.
+    Outdated,
     Blank,
     Member(ClusterId),
 }
@@ -55,7 +57,9 @@ impl Evidence {
                          {second}. Stop the wrong one, or name the right cluster with --cluster-id"
                     ));
                 }
-                first == cluster && self.listed.iter().all(|(_, listed)| *listed != Listed::Untried)
+                let is_unknown =
+                    |(_, listed): &(NodeId, Listed)| matches!(listed, Listed::Untried | Listed::Outdated);
+                first == cluster && !self.listed.iter().any(is_unknown)
             }
             // All founders have lost their disks, and nodes that joined later have the data. Or this machine
             // has gone to a new cluster, and the old one is still looking for it.
@@ -77,7 +81,7 @@ impl Evidence {
 
 #[test]
 fn a_blank_node_joins_only_the_cluster_of_its_peers() {
-    use Listed::{Blank, Member, Silent, Untried};
+    use Listed::{Blank, Member, Outdated, Silent, Untried};
     let member = |node, disk| FoundingMember { node: NodeId(node), replica: crate::ids::ReplicaId(disk) };
     let [ours, other] = [1, 2].map(|byte| ClusterId::from_bytes([byte; 16]));
     for (founder, wanted, listed, joins) in [
@@ -86,7 +90,9 @@ fn a_blank_node_joins_only_the_cluster_of_its_peers() {
         (3, None, [Blank, Blank], true),
         (4, None, [Blank, Blank], false),
         (3, None, [Blank, Silent], false),
+        (3, None, [Blank, Outdated], false),
         (3, None, [Member(ours), Untried], false),
+        (3, None, [Member(ours), Outdated], false),
         (3, None, [Member(other), Silent], false),
         (3, None, [Member(ours), Member(other)], false),
         (3, Some(ours), [Silent, Member(other)], true),

@@ -190,8 +190,10 @@ impl<'a> Search<'a> {
     }
 
     fn evidence(&self, me: FoundingMember) -> Evidence {
+        let outdated = self.peers.outdated_nodes();
         let found = |node: NodeId| match self.peers.identity_of(node) {
             Some(identity) => identity.cluster.map_or(Listed::Blank, Listed::Member),
+            None if outdated.contains(&node) => Listed::Outdated,
             None if self.silent.contains(&node) || self.begun.elapsed() >= FIRST_ATTEMPTS => Listed::Silent,
             None => Listed::Untried,
         };

@@ -16,12 +16,11 @@ use crate::broker::usage::{DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
 use crate::coordinator::node_call::{Callee, ReportCall};
 use crate::ids::NodeId;
 use crate::levels::Level;
-use crate::ops::journal::{NO_COMMIT, RackRates, Stall};
+use crate::ops::journal::{RackRates, Stall};
 use crate::ops::shared_traffic::SharedRates;
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::{stored_bytes, trimmed_end};
 use crate::partition::view::PartitionView;
-use crate::peers::hello::Protocol;
 use crate::versioned;
 
 /// How long another node may take. The page shows the rest without it.
@@ -36,12 +35,7 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Enco
             returns.encode(&services.journal.lock().excerpt(only, broker.env().unix_ms()))
         }
         ReportCall::Stalls(returns) => {
-            // The console of an earlier release would show them as offset -1.
-            let has_older =
-                broker.image().brokers().any(|it| broker.parts.cluster.is_older(it.node, Protocol::HEALING));
-            let mut stalls = services.journal.lock().stalls(broker.env().unix_ms());
-            stalls.retain(|stall| stall.offset != NO_COMMIT || !has_older);
-            returns.encode(&stalls)
+            returns.encode(&services.journal.lock().stalls(broker.env().unix_ms()))
         }
         ReportCall::Racks(returns) => returns.encode(&services.journal.lock().rack_rates),
         ReportCall::SharedObjects(returns) => returns.encode(&services.journal.lock().shared_rates),
@@ -162,10 +156,7 @@ pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
 
 /// The disk use and the traffic of each node.
 pub(crate) async fn usage(services: &Services) -> Vec<(NodeId, Option<(Usage, RemoteUsage)>)> {
-    let of = async |node| match services.broker.parts.cluster.is_older(node, Protocol::ADMINISTRATION) {
-        true => (node, ask(services, node, ReportCall::Usage).await.map(|usage| (usage, None))),
-        false => (node, ask(services, node, ReportCall::WholeUsage).await),
-    };
+    let of = async |node| (node, ask(services, node, ReportCall::WholeUsage).await);
     let nodes = Vec::from_iter(services.broker.image().brokers().map(|one| one.node));
     join_all(nodes.into_iter().map(of)).await
 }

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::peers::hello::Protocol;
 
 const INTERVAL: Duration = Duration::from_secs(15);
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -17,9 +16,7 @@ pub(super) async fn compare(broker: Arc<Broker>) {
     let (parts, me) = (&broker.parts, broker.parts.cluster.own_disk());
     let compare = async |node| {
         let differs = |theirs| theirs != parts.leaders.digest_of(me);
-        if parts.cluster.is_older(node, Protocol::DIGESTS)
-            || parts.leader_requests.leaders_digest(node, Instant::now() + TIMEOUT).await.is_some_and(differs)
-        {
+        if parts.leader_requests.leaders_digest(node, Instant::now() + TIMEOUT).await.is_some_and(differs) {
             parts.shards.announce_to(node);
         }
     };

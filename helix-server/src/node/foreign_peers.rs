@@ -1,14 +1,17 @@
-//! Notices that the nodes of `--peers` belong to another cluster, as after a first start without `--peers`.
+//! Notices that the nodes of `--peers` belong to another cluster, as after a first start without `--peers`,
+//! or that they run a release which this one does not talk to.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
 use crate::config::ServerConfig;
 use crate::controller::image::ClusterImage;
 use crate::ids::{ClusterId, NodeId};
-use crate::peers::PeerState;
-use crate::peers::hello::Refusal;
+use crate::levels::Level;
+use crate::peers::hello::{OUTDATED, Refusal};
+use crate::peers::{PeerState, PeersHandle};
 
 pub(super) struct ForeignPeers {
     /// `--cluster-id` says that this node is the right one.
@@ -16,12 +19,23 @@ pub(super) struct ForeignPeers {
     /// A node that its own list lacks was meant to join, and stays unready while the others are down.
     only_joins: bool,
     clusters: Mutex<BTreeMap<NodeId, ClusterId>>,
+    peers: OnceLock<Weak<PeersHandle>>,
 }
 
 impl ForeignPeers {
     pub(super) fn new(config: &ServerConfig) -> Self {
         let only_joins = config.peers.iter().all(|peer| peer.node != config.node_id);
-        Self { is_certain: config.cluster_id.is_some(), only_joins, clusters: Mutex::default() }
+        Self {
+            is_certain: config.cluster_id.is_some(),
+            only_joins,
+            clusters: Mutex::default(),
+            peers: OnceLock::new(),
+        }
+    }
+
+    /// Takes the connections, which know the releases of the other nodes.
+    pub(super) fn watch(&self, peers: &Arc<PeersHandle>) {
+        self.peers.get_or_init(|| Arc::downgrade(peers));
     }
 
     /// Takes the state of the connection to a node of `--peers`.
@@ -37,11 +51,22 @@ impl ForeignPeers {
     pub(super) fn is_stray(&self, image: &ClusterImage) -> bool {
         let clusters = Vec::from_iter(self.clusters.lock().values().copied());
         let is_outvoted = clusters.len() > 1 && clusters.iter().all(|cluster| *cluster == clusters[0]);
-        (self.only_joins || is_outvoted) && self.reason(image).is_some()
+        (self.only_joins || is_outvoted) && self.other_cluster(image).is_some()
     }
 
-    /// Why the node is not ready. It can't know which of the two clusters is the mistake.
+    /// Why the node is not ready.
     pub(super) fn reason(&self, image: &ClusterImage) -> Option<String> {
+        self.other_cluster(image).or_else(|| self.outdated_node(image))
+    }
+
+    /// From the level of 0.4.0 on, the cluster serves without such a node.
+    fn outdated_node(&self, image: &ClusterImage) -> Option<String> {
+        let node = *self.peers.get()?.upgrade()?.outdated_nodes().first()?;
+        (image.levels().helix() < Level::SHARED_OBJECTS).then(|| format!("node {node} {OUTDATED}"))
+    }
+
+    /// The node can't know which of the two clusters is the mistake.
+    fn other_cluster(&self, image: &ClusterImage) -> Option<String> {
         let (&node, &cluster) = self
             .clusters
             .lock()

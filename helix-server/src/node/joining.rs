@@ -89,6 +89,7 @@ pub(super) async fn join(
         marks,
         streams,
     )?);
+    parts.foreign_peers.watch(&peers);
     let mut search = founding::Search::new(&peers, &configured_nodes);
     search.only_joins =
         parts.config.only_joins || has_adopted || expected_cluster::forbids_founding(&parts.config);

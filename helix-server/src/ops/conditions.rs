@@ -57,6 +57,7 @@ pub(crate) enum Condition {
     StoreBypassed,
     JobPanicked,
     OtherCluster,
+    OutdatedPeer,
     SplitCluster,
     Demoted,
     Recovered,
@@ -64,7 +65,7 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -82,6 +83,7 @@ impl Condition {
         Self::StoreBypassed,
         Self::JobPanicked,
         Self::OtherCluster,
+        Self::OutdatedPeer,
         Self::SplitCluster,
         Self::Demoted,
         Self::Recovered,
@@ -116,6 +118,7 @@ impl Condition {
             Self::StoreBypassed => ("store_bypassed", Fitness::Fit, "sends records to other racks directly"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
             Self::OtherCluster => ("other_cluster", Fitness::Fit, "is in contact with another cluster"),
+            Self::OutdatedPeer => ("outdated_peer", Fitness::Fit, "refuses a node of an old release"),
             Self::SplitCluster => {
                 ("split_cluster", Fitness::Fit, "is in a cluster that a recovery has split")
             }

@@ -33,7 +33,7 @@ impl Acquaintances {
         }
     }
 
-    /// `None` if no member could tell. Those of earlier releases never do.
+    /// `None` if no member could tell.
     pub(super) fn knows_listed(&self, cluster: ClusterId) -> Option<bool> {
         self.0.get(&cluster).copied()
     }

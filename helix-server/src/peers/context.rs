@@ -223,8 +223,7 @@ impl PeerContext {
         if is_to_blank && self.has_metadata.load(Ordering::Relaxed) {
             nodes.extend(self.address.clone().map(|address| (self.me().node, address)));
         }
-        let message = ControlMessage::Nodes(nodes);
-        if let Some(bytes) = control::encode(&message).ok().filter(|_| to.knows(message.since())) {
+        if let Ok(bytes) = control::encode(&ControlMessage::Nodes(nodes)) {
             // The next connection repeats it.
             let _ = to.push(Lane::Control, Outgoing::Frame { bytes, founding: is_to_blank });
         }

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::frame::{self, FrameError, FrameKind};
-use super::hello::Protocol;
 use crate::durable::founded::{FoundedCluster, Founding};
 use crate::ids::{GroupId, NodeId, ReplicaId, Term};
 
@@ -90,24 +89,6 @@ pub struct LeaderDelta {
 }
 
 impl ControlMessage {
-    /// The protocol version that added this message. Nodes with an earlier version don't get the message.
-    #[must_use]
-    pub const fn since(&self) -> Protocol {
-        match self {
-            Self::Founding(_)
-            | Self::Heartbeat(_)
-            | Self::HeartbeatResponse(_)
-            | Self::Leaders(_)
-            | Self::Request { .. }
-            | Self::Reply { .. }
-            | Self::LeaderRequest { .. }
-            | Self::LeaderResponse { .. } => Protocol::FIRST,
-            Self::Marked { .. } => Protocol::TOLERANT,
-            Self::Missing(_) | Self::Witnessed(_) => Protocol::WITNESSES,
-            Self::Invitation(_) | Self::Nodes(_) => Protocol::MOVES,
-        }
-    }
-
     /// Whether this message may pass between nodes that do not share a cluster.
     #[must_use]
     pub const fn is_founding(&self) -> bool {

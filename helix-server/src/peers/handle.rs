@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use helix_raft::Message;
@@ -131,9 +130,6 @@ impl PeersHandle {
     /// If the message was dropped.
     pub fn send_control(&self, to: NodeId, message: &ControlMessage) -> Result<(), NotSent> {
         let link = self.context.roster.link_to(to).ok_or(NotSent::UnknownNode)?;
-        if message.since() > Protocol::FIRST && !link.knows(message.since()) {
-            return Err(NotSent::UnknownMessage);
-        }
         let bytes = control::encode(message).map_err(|_| NotSent::TooLong)?;
         if bytes.len() > self.context.limits.max_control_frame_bytes {
             return Err(NotSent::TooLong);
@@ -156,9 +152,7 @@ impl PeersHandle {
     /// # Errors
     /// If the message was dropped.
     pub fn send_user_call(&self, to: NodeId, message: &UserCallMessage) -> Result<(), NotSent> {
-        if self.protocol_with(to).ok_or(NotSent::NotConnected)? < Protocol::QUERIES {
-            return Err(NotSent::UnknownMessage);
-        }
+        self.protocol_with(to).ok_or(NotSent::NotConnected)?;
         self.send_frame(to, Lane::Bulk, codec::user_call::encode(message))
     }
 
@@ -297,11 +291,10 @@ impl PeersHandle {
         Some(self.context.roster.link_to(node)?.control_connection()?.protocol)
     }
 
-    /// For how long a node of the first release has been connected; `None` for other nodes.
-    #[must_use]
-    pub fn first_release_connected_for(&self, node: NodeId) -> Option<Duration> {
-        let connected = self.context.roster.link_to(node)?.control_connection()?;
-        (connected.protocol == Protocol::FIRST).then(|| connected.since.elapsed())
+    /// The nodes that run a release before 0.4.0, as of the last attempt to connect to each.
+    pub(crate) fn outdated_nodes(&self) -> Vec<NodeId> {
+        let links = self.context.roster.links();
+        links.iter().filter(|link| link.is_outdated.load(Ordering::Relaxed)).map(|link| link.node).collect()
     }
 
     /// Nodes that do not support this level of `helix.version` are refused from now on.

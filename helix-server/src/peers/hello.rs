@@ -12,6 +12,15 @@ use crate::levels::{Level, SupportedLevels};
 use crate::ops::recovery_plan::{REFUSED_DIRECTORY_ADVICE, REMOVED_DIRECTORY_ADVICE};
 
 const MAGIC: [u8; 4] = *b"HLXP";
+/// The number that follows the magic. Later releases keep this format and only append fields, which earlier
+/// ones ignore.
+const FORMAT: u16 = 4;
+/// The format of the first release, whose hellos end before the [`Introduction`].
+pub(super) const FIRST_FORMAT: u16 = 3;
+
+/// The rest of a sentence about a node whose [`Abilities::is_outdated`].
+pub(crate) const OUTDATED: &str = "runs a release before 0.4.0, which this release does not talk to: stop all \
+    nodes to migrate, or upgrade the cluster to 0.4.0 first (docs/upgrading.md)";
 
 /// A version of the messages between nodes. Two nodes use the highest one that both know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -19,65 +28,14 @@ const MAGIC: [u8; 4] = *b"HLXP";
 pub struct Protocol(pub u16);
 
 impl Protocol {
-    /// The first release. Its nodes accept no other version, and nothing that they don't know.
-    pub const FIRST: Self = Self(3);
-    /// Nodes ignore messages that they don't know.
-    pub const TOLERANT: Self = Self(4);
-    /// Adds requests in the name of users, and those for high watermarks.
-    pub const QUERIES: Self = Self(5);
-    /// Adds questions about nodes that the sender doesn't reach.
-    pub const WITNESSES: Self = Self(6);
-    /// Adds the question about logs that precedes a forced takeover.
-    pub const TAKEOVERS: Self = Self(7);
-    /// Adds invitations, the addresses of nodes, and the question about a node's load.
-    pub const MOVES: Self = Self(8);
-    /// Adds the question about a node's disk.
-    pub const HEALING: Self = Self(9);
-    /// Adds the question about a node's conditions and clock.
-    pub const CONDITIONS: Self = Self(10);
-    /// Adds what a node sees in the store of tiered topics.
-    pub const STORES: Self = Self(11);
-    /// Adds the question about what a node knows of the sender's leaderships.
-    pub const DIGESTS: Self = Self(12);
-    /// Adds further connections of the data and bulk lanes.
-    pub const STREAMS: Self = Self(13);
-    /// Adds the questions about replicas whose log directory is offline or full.
-    pub const LOG_DIRS: Self = Self(14);
-    /// Adds sizes in object storage, and requests about settings and deletions in the name of users.
-    pub const ADMINISTRATION: Self = Self(15);
-    /// Adds probes of the speed of a link.
-    pub const PROBES: Self = Self(16);
-    /// Adds probes in the other direction, and the questions of a recovery.
-    pub const RECOVERY: Self = Self(17);
+    /// That of 0.4.0, the oldest release that this one talks to.
+    pub const OLDEST: Self = Self(17);
     /// Adds the calls that keep default settings safe, such as the question about hanging transactions.
     pub const SAFE_DEFAULTS: Self = Self(18);
     /// Adds the question how far lost partitions may have got.
     pub const GAPS: Self = Self(19);
     /// The newest version that this release knows.
     pub const NEWEST: Self = Self::GAPS;
-}
-
-/// The format of a hello and of its response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HelloFormat {
-    /// That of [`Protocol::FIRST`].
-    First,
-    /// Names what the sender knows. Later releases keep this format and only append fields, which earlier
-    /// ones ignore.
-    Extensible,
-}
-
-impl HelloFormat {
-    const fn number(self) -> u16 {
-        match self {
-            Self::First => Protocol::FIRST.0,
-            Self::Extensible => Protocol::TOLERANT.0,
-        }
-    }
-
-    fn of(number: u16) -> Option<Self> {
-        [Self::First, Self::Extensible].into_iter().find(|format| format.number() == number)
-    }
 }
 
 /// What the release of a node knows.
@@ -95,14 +53,13 @@ impl Abilities {
     /// Those of a node of this release that supports these feature levels.
     #[must_use]
     pub const fn with_levels(levels: SupportedLevels) -> Self {
-        Self { lowest: Protocol::FIRST, highest: Protocol::NEWEST, levels }
+        Self { lowest: Protocol::OLDEST, highest: Protocol::NEWEST, levels }
     }
 
-    /// Those of the first release, which does not name them.
+    /// Whether they are those of a release before 0.4.0.
     #[must_use]
-    pub fn of_first_release() -> Self {
-        let only = Protocol::FIRST;
-        Self { lowest: only, highest: only, levels: SupportedLevels::up_to(Level::FIRST) }
+    pub fn is_outdated(&self) -> bool {
+        self.highest < Protocol::OLDEST
     }
 
     /// The version that two nodes use; `None` if they have none in common.
@@ -183,7 +140,7 @@ impl EarlierRun {
     }
 }
 
-/// What a node says of itself besides its identity. The first release says nothing.
+/// What a node says of itself besides its identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
     /// What its release knows.
@@ -195,10 +152,10 @@ pub struct Introduction {
 }
 
 impl Introduction {
-    /// That of a node of the first release.
-    #[must_use]
-    pub fn of_first_release() -> Self {
-        Self { abilities: Abilities::of_first_release(), process: 0, mark: 0 }
+    /// That of the first release, which sends none.
+    fn of_first_release() -> Self {
+        let (only, levels) = (Protocol(FIRST_FORMAT), SupportedLevels::up_to(Level::FIRST));
+        Self { abilities: Abilities { lowest: only, highest: only, levels }, process: 0, mark: 0 }
     }
 }
 
@@ -213,7 +170,7 @@ pub struct Hello {
     pub to: NodeId,
     /// What the node that connects says of itself.
     pub about: Introduction,
-    /// Where it is reached, for nodes that don't know it yet. Earlier releases don't say.
+    /// Where it is reached, for nodes that don't know it yet.
     pub address: Option<String>,
 }
 
@@ -234,16 +191,9 @@ pub enum HelloResponse {
     Refused(Refusal),
 }
 
-/// A response in [`HelloFormat::First`].
+/// A [`HelloResponse`] as it is sent.
 #[derive(Serialize, Deserialize)]
-enum FirstResponse {
-    Welcome(Identity),
-    Refused(Refusal),
-}
-
-/// A response in [`HelloFormat::Extensible`].
-#[derive(Serialize, Deserialize)]
-enum ExtensibleResponse {
+enum SentResponse {
     Welcome(Identity, Introduction),
     /// The encoded [`Refusal`], which the receiver may not know.
     Refused(Vec<u8>),
@@ -397,6 +347,9 @@ pub fn admit(me: &Identity, hello: &Hello, known: &Known) -> Result<(), Refusal>
     {
         return Err(Refusal::WrongCluster { there, theirs, asked });
     }
+    if hello.about.abilities.is_outdated() {
+        return Err(Refusal::OtherVersion);
+    }
     if let Some(newest) = known.incarnation.filter(|newest| *newest > from.incarnation) {
         return Err(Refusal::OldIncarnation { asked: from.incarnation.get(), known: newest.get() });
     }
@@ -457,113 +410,80 @@ pub enum HelloError {
 ///
 /// # Errors
 /// Never in practice, because a hello is short.
-pub fn encode_hello(hello: &Hello, format: HelloFormat) -> Result<Bytes, FrameError> {
-    encode_stream_hello(hello, HelloEnd::default(), format)
+pub fn encode_hello(hello: &Hello) -> Result<Bytes, FrameError> {
+    encode_stream_hello(hello, HelloEnd::default())
 }
 
 /// The first stream is not named.
-pub(super) fn encode_stream_hello(
-    hello: &Hello,
-    HelloEnd { stream, is_of_majority }: HelloEnd,
-    format: HelloFormat,
-) -> Result<Bytes, FrameError> {
+pub(super) fn encode_stream_hello(hello: &Hello, end: HelloEnd) -> Result<Bytes, FrameError> {
     let Hello { lane, from, to, about, address } = hello;
-    let meta = match format {
-        HelloFormat::First => encode(format, &(lane, from, to)),
-        HelloFormat::Extensible if is_of_majority => {
-            encode(format, &(lane, from, to, about, address, stream, true))
-        }
-        HelloFormat::Extensible if stream > 0 => encode(format, &(lane, from, to, about, address, stream)),
-        HelloFormat::Extensible => encode(format, &(lane, from, to, about, address)),
+    let meta = if end.is_of_majority {
+        encode(&(lane, from, to, about, address, end.stream, true))
+    } else if end.stream > 0 {
+        encode(&(lane, from, to, about, address, end.stream))
+    } else {
+        encode(&(lane, from, to, about, address))
     };
     frame::encode(FrameKind::Hello, &meta)
 }
 
-/// Encodes a response as a frame, in the format of the hello.
+/// Encodes a response as a frame.
 ///
 /// # Errors
 /// Never in practice, because a response is short.
-pub fn encode_answer(response: &HelloResponse, format: HelloFormat) -> Result<Bytes, FrameError> {
-    let meta = match (format, response) {
-        (HelloFormat::First, HelloResponse::Welcome(identity, _)) => {
-            encode(format, &FirstResponse::Welcome(*identity))
-        }
-        (HelloFormat::First, HelloResponse::Refused(refusal)) => {
-            encode(format, &FirstResponse::Refused(refusal.for_first_release()))
-        }
-        (HelloFormat::Extensible, HelloResponse::Welcome(identity, about)) => {
-            encode(format, &ExtensibleResponse::Welcome(*identity, about.clone()))
-        }
-        (HelloFormat::Extensible, HelloResponse::Refused(refusal)) => {
-            encode(format, &ExtensibleResponse::Refused(to_bytes(refusal)))
-        }
+pub fn encode_answer(response: &HelloResponse) -> Result<Bytes, FrameError> {
+    let sent = match response {
+        HelloResponse::Welcome(identity, about) => SentResponse::Welcome(*identity, about.clone()),
+        HelloResponse::Refused(refusal) => SentResponse::Refused(to_bytes(refusal)),
     };
-    frame::encode(FrameKind::HelloResponse, &meta)
-}
-
-impl Refusal {
-    /// The reason that the first release knows and that leads its operator to the same action.
-    const fn for_first_release(self) -> Self {
-        match self {
-            Self::BelowLevel { .. }
-            | Self::NodeIsRunning { .. }
-            | Self::RestoredCopy { .. }
-            | Self::Removed { .. }
-            | Self::NeedsTls
-            | Self::TooEarly { .. }
-            | Self::Unknown => Self::OtherVersion,
-            known => known,
-        }
-    }
+    frame::encode(FrameKind::HelloResponse, &encode(&sent))
 }
 
 /// Decodes the meta of a hello frame.
 ///
 /// # Errors
 /// If it is not a hello, or only a later release could read it.
-pub fn decode_hello(meta: &[u8]) -> Result<(Hello, HelloFormat), HelloError> {
-    decode_stream_hello(meta).map(|(hello, _, format)| (hello, format))
+pub fn decode_hello(meta: &[u8]) -> Result<Hello, HelloError> {
+    decode_stream_hello(meta).map(|(hello, _)| hello)
 }
 
-pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, HelloEnd, HelloFormat), HelloError> {
-    let ((format, body), mut end) = (split(meta)?, HelloEnd::default());
-    let hello = match format {
-        HelloFormat::First => {
-            let (lane, from, to) = whole(body)?;
-            Hello { lane, from, to, about: Introduction::of_first_release(), address: None }
-        }
-        HelloFormat::Extensible => {
+pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, HelloEnd), HelloError> {
+    match split(meta)? {
+        (FORMAT, body) => {
             let ((lane, from, to, about), rest) =
                 postcard::take_from_bytes(body).map_err(|_| HelloError::Foreign)?;
-            end.stream = beginning::<(Option<&str>, usize)>(rest).map_or(0, |(_, stream)| stream);
-            end.is_of_majority = beginning::<(Option<&str>, usize, bool)>(rest).is_ok_and(|(.., it)| it);
+            let end = HelloEnd {
+                stream: beginning::<(Option<&str>, usize)>(rest).map_or(0, |(_, stream)| stream),
+                is_of_majority: beginning::<(Option<&str>, usize, bool)>(rest).is_ok_and(|(.., it)| it),
+            };
             let address = beginning::<Option<String>>(rest).ok().flatten();
             let address = address.filter(|address| address.parse::<HostPort>().is_ok());
-            Hello { lane, from, to, about, address }
+            Ok((Hello { lane, from, to, about, address }, end))
         }
-    };
-    Ok((hello, end, format))
+        // The caller is refused, but a blank node must learn that a cluster is looking for it.
+        (FIRST_FORMAT, body) => {
+            let (lane, from, to) = beginning(body)?;
+            let about = Introduction::of_first_release();
+            Ok((Hello { lane, from, to, about, address: None }, HelloEnd::default()))
+        }
+        (other, _) => Err(HelloError::Version(other)),
+    }
 }
 
 /// Decodes the meta of a response frame.
 ///
 /// # Errors
-/// If it is not a response, or only a later release could read it.
+/// If it is not a response, or has another format.
 pub fn decode_answer(meta: &[u8]) -> Result<HelloResponse, HelloError> {
     let (format, body) = split(meta)?;
-    Ok(match format {
-        HelloFormat::First => match whole(body)? {
-            FirstResponse::Welcome(identity) => {
-                HelloResponse::Welcome(identity, Introduction::of_first_release())
-            }
-            FirstResponse::Refused(refusal) => HelloResponse::Refused(refusal),
-        },
-        HelloFormat::Extensible => match beginning(body)? {
-            ExtensibleResponse::Welcome(identity, about) => HelloResponse::Welcome(identity, about),
-            ExtensibleResponse::Refused(refusal) => {
-                HelloResponse::Refused(beginning(&refusal).unwrap_or(Refusal::Unknown))
-            }
-        },
+    if format != FORMAT {
+        return Err(HelloError::Version(format));
+    }
+    Ok(match beginning(body)? {
+        SentResponse::Welcome(identity, about) => HelloResponse::Welcome(identity, about),
+        SentResponse::Refused(refusal) => {
+            HelloResponse::Refused(beginning(&refusal).unwrap_or(Refusal::Unknown))
+        }
     })
 }
 
@@ -571,31 +491,23 @@ fn to_bytes<T: Serialize>(value: &T) -> Vec<u8> {
     postcard::to_vec(value).expect("numbers, short texts and enums always encode")
 }
 
-fn encode<T: Serialize>(format: HelloFormat, value: &T) -> BytesMut {
+fn encode<T: Serialize>(value: &T) -> BytesMut {
     let body = to_bytes(value);
     let mut meta = BytesMut::with_capacity(6 + body.len());
     meta.put_slice(&MAGIC);
-    meta.put_u16_le(format.number());
+    meta.put_u16_le(FORMAT);
     meta.put_slice(&body);
     meta
 }
 
-fn split(meta: &[u8]) -> Result<(HelloFormat, &[u8]), HelloError> {
+/// Returns the number of the format, and the body.
+fn split(meta: &[u8]) -> Result<(u16, &[u8]), HelloError> {
     let (magic, rest) = meta.split_first_chunk().ok_or(HelloError::Foreign)?;
     let (number, body) = rest.split_first_chunk().ok_or(HelloError::Foreign)?;
-    let number = u16::from_le_bytes(*number);
     if *magic != MAGIC {
         return Err(HelloError::Foreign);
     }
-    Ok((HelloFormat::of(number).ok_or(HelloError::Version(number))?, body))
-}
-
-/// Decodes a value that fills `body`.
-fn whole<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, HelloError> {
-    match postcard::take_from_bytes(body) {
-        Ok((value, [])) => Ok(value),
-        _ => Err(HelloError::Foreign),
-    }
+    Ok((u16::from_le_bytes(*number), body))
 }
 
 /// Decodes a value that fields of a later release may follow.
@@ -650,49 +562,54 @@ mod tests {
         assert_eq!(admit(Level::MOVES, false, true), Err(Refusal::NeedsTls));
         assert_eq!(admit(Level::MOVES, true, false), Err(Refusal::UnknownNode { node: NodeId(2), there }));
         assert_eq!(admit(Level::SECOND, false, false), Err(Refusal::TooEarly { level: Level::SECOND }));
-        let frame = encode_hello(&new, HelloFormat::Extensible).unwrap();
-        assert_eq!(decode_hello(meta(&frame)), Ok((new, HelloFormat::Extensible)));
+        let frame = encode_hello(&new).unwrap();
+        assert_eq!(decode_hello(meta(&frame)), Ok(new));
     }
 
     #[test]
     fn hellos_and_responses_survive_encoding() {
         let sent = hello(Lane::Data, Some(CLUSTER));
-        let (first, extensible) = (HelloFormat::First, HelloFormat::Extensible);
-        assert_eq!(
-            decode_hello(meta(&encode_hello(&sent, extensible).unwrap())),
-            Ok((sent.clone(), extensible))
-        );
-        let from_first = Hello { about: Introduction::of_first_release(), ..sent.clone() };
-        assert_eq!(decode_hello(meta(&encode_hello(&sent, first).unwrap())), Ok((from_first, first)));
+        assert_eq!(decode_hello(meta(&encode_hello(&sent).unwrap())), Ok(sent.clone()));
         for response in [
             HelloResponse::Welcome(identity(1, None), sent.about),
             HelloResponse::Refused(Refusal::SameDisk),
             HelloResponse::Refused(Refusal::NodeIsRunning { node: NodeId(3) }),
         ] {
-            let frame = encode_answer(&response, extensible).unwrap();
+            let frame = encode_answer(&response).unwrap();
             assert!(frame.len() < MAX_HELLO_BYTES);
             assert_eq!(decode_answer(meta(&frame)), Ok(response));
         }
     }
 
-    /// These bytes were written by the first release.
+    /// 0.4.0 reads these bytes, and sends the same with other abilities.
     #[test]
-    fn the_first_format_does_not_change() {
-        let sent = hello(Lane::Data, None);
-        let bytes = meta(&encode_hello(&sent, HelloFormat::First).unwrap()).to_vec();
-        assert_eq!(bytes, b"HLXP\x03\0\x01\x04\xc8\x01\x04\0\x02");
-        let answer = HelloResponse::Refused(Refusal::BelowLevel { level: Level::SECOND, node: NodeId(2) });
-        let bytes = meta(&encode_answer(&answer, HelloFormat::First).unwrap()).to_vec();
-        assert_eq!(bytes, b"HLXP\x03\0\x01\x05", "reads as a refusal of its version");
+    fn hellos_and_responses_keep_their_bytes() {
+        let mut sent = hello(Lane::Data, None);
+        let levels = SupportedLevels::up_to(Level::SHARED_OBJECTS);
+        sent.about.abilities = Abilities { lowest: Protocol(3), highest: Protocol(17), levels };
+        let about = b"\x03\x11\x01\x0dhelix.version\x01\x18\x08\x32";
+        let bytes = [&b"HLXP\x04\0\x01\x04\xc8\x01\x04\0\x02"[..], about, b"\0"].concat();
+        assert_eq!(meta(&encode_hello(&sent).unwrap()), bytes);
+        let welcome = encode_answer(&HelloResponse::Welcome(sent.from, sent.about)).unwrap();
+        assert_eq!(meta(&welcome), [&b"HLXP\x04\0\0\x04\xc8\x01\x04\0"[..], about].concat());
+    }
+
+    #[test]
+    fn only_releases_from_0_4_0_on_are_accepted() {
+        for (highest, verdict) in [(16, Err(Refusal::OtherVersion)), (17, Ok(()))] {
+            let mut hello = hello(Lane::Control, Some(CLUSTER));
+            (hello.about.abilities.lowest, hello.about.abilities.highest) = (Protocol(3), Protocol(highest));
+            assert_eq!(admit(&identity(1, Some(CLUSTER)), &hello, &KNOWN), verdict);
+        }
     }
 
     #[test]
     fn fields_and_refusals_of_later_releases_are_tolerated() {
         let sent = hello(Lane::Control, Some(CLUSTER));
-        let mut bytes = meta(&encode_hello(&sent, HelloFormat::Extensible).unwrap()).to_vec();
+        let mut bytes = meta(&encode_hello(&sent).unwrap()).to_vec();
         bytes.extend(*b"more");
-        assert_eq!(decode_hello(&bytes), Ok((sent, HelloFormat::Extensible)));
-        let later = encode(HelloFormat::Extensible, &ExtensibleResponse::Refused(vec![200, 1, 7]));
+        assert_eq!(decode_hello(&bytes), Ok(sent));
+        let later = encode(&SentResponse::Refused(vec![200, 1, 7]));
         assert_eq!(decode_answer(&later), Ok(HelloResponse::Refused(Refusal::Unknown)));
     }
 
@@ -710,7 +627,7 @@ mod tests {
 
     #[test]
     fn other_versions_and_other_programs_are_distinguished() {
-        let sent = encode_hello(&hello(Lane::Data, None), HelloFormat::Extensible).unwrap();
+        let sent = encode_hello(&hello(Lane::Data, None)).unwrap();
         let mut bytes = meta(&sent).to_vec();
         bytes[4] = 9;
         assert_eq!(decode_hello(&bytes), Err(HelloError::Version(9)));
@@ -756,9 +673,10 @@ mod tests {
         assert!(refusal(&hello, &newer).contains("start number 4"));
         let taken = Known { other_disk_runs: true, ..KNOWN };
         assert!(refusal(&hello, &taken).contains("node 2 is running with another data directory"));
-        let old = Hello { about: Introduction::of_first_release(), ..hello.clone() };
-        let raised = Known { level: Level::SECOND, ..KNOWN };
-        assert!(refusal(&old, &raised).contains("level 2 of helix.version"));
+        let mut old = hello.clone();
+        old.about.abilities.levels = SupportedLevels::up_to(Level::SHARED_OBJECTS);
+        let raised = Known { level: Level::SAFE_DEFAULTS, ..KNOWN };
+        assert!(refusal(&old, &raised).contains("level 25 of helix.version"));
         assert_eq!(admit(&me, &hello, &raised), Ok(()));
         let other_node = Identity { cluster: None, ..hello.from };
         for lane in [Lane::Data, Lane::Bulk] {
@@ -792,8 +710,8 @@ mod tests {
         #[test]
         fn decoding_random_bytes_never_panics(bytes in collection::vec(any::<u8>(), 0..100)) {
             let _ = decode_hello(&bytes);
-            for format in [HelloFormat::First, HelloFormat::Extensible] {
-                let framed = [&MAGIC[..], &format.number().to_le_bytes(), &bytes].concat();
+            for format in [FIRST_FORMAT, FORMAT] {
+                let framed = [&MAGIC[..], &format.to_le_bytes(), &bytes].concat();
                 let _ = decode_hello(&framed);
                 let _ = decode_answer(&framed);
             }

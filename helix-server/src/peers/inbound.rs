@@ -21,7 +21,7 @@ use super::encryption::{self, Accepted, Encrypted};
 use super::events::{Inbound, ReceivePermit};
 use super::frame::{FRAME_HEADER_BYTES, FrameKind};
 use super::hello::{
-    Hello, HelloEnd, HelloError, HelloFormat, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, Refusal,
+    Hello, HelloEnd, HelloError, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, OUTDATED, Refusal,
     decode_stream_hello, encode_answer,
 };
 use super::log_limits::PeerLogLimits;
@@ -29,6 +29,7 @@ use super::reader::{PeerFrameReader, ReadFrameError};
 use super::streams::MAX_STREAMS;
 use crate::entry::Command;
 use crate::env::{PeerListener, PeerStream};
+use crate::ids::NodeId;
 use crate::log_limit::LogLimit;
 use crate::ops::connection_slots::{ConnectionSlot, ConnectionSlots};
 use crate::polling::{timeout_once_pending, when_woken};
@@ -55,6 +56,8 @@ enum InboundError {
     Hello(#[from] HelloError),
     #[error("refused: {0}")]
     Refused(Refusal),
+    #[error("node {0} {OUTDATED}")]
+    Outdated(NodeId),
     #[error(transparent)]
     Message(#[from] DecodeError),
     #[error(transparent)]
@@ -74,7 +77,7 @@ impl PeerLogLimits {
 
     fn limit_for(&self, error: &InboundError) -> &LogLimit {
         match error {
-            InboundError::Refused(_) => &self.refused,
+            InboundError::Refused(_) | InboundError::Outdated(_) => &self.refused,
             _ => &self.foreign,
         }
     }
@@ -220,13 +223,13 @@ async fn receive_hello(
         return Err(HelloError::Foreign.into());
     }
     let (meta, _) = reader.body(&header).await?;
-    let (hello, end, format) = match decode_stream_hello(&meta) {
-        Ok((_, HelloEnd { stream: MAX_STREAMS.., .. }, _)) => return Err(HelloError::Foreign.into()),
+    let (hello, end) = match decode_stream_hello(&meta) {
+        Ok((_, HelloEnd { stream: MAX_STREAMS.., .. })) => return Err(HelloError::Foreign.into()),
         Ok(hello) => hello,
         Err(error) => {
             if matches!(error, HelloError::Version(_)) {
                 let refused = HelloResponse::Refused(Refusal::OtherVersion);
-                send_response(&mut stream, &refused, HelloFormat::Extensible).await?;
+                send_response(&mut stream, &refused).await?;
             }
             return Err(error.into());
         }
@@ -243,16 +246,16 @@ async fn receive_hello(
         Ok(()) => HelloResponse::Welcome(context.me(), context.about.clone()),
         Err(refusal) => HelloResponse::Refused(refusal),
     };
-    send_response(&mut stream, &response, format).await?;
-    decision.map(|()| (stream, hello, end.stream)).map_err(InboundError::Refused)
+    send_response(&mut stream, &response).await?;
+    match decision {
+        Ok(()) => Ok((stream, hello, end.stream)),
+        Err(_) if hello.about.abilities.is_outdated() => Err(InboundError::Outdated(hello.from.node)),
+        Err(refusal) => Err(InboundError::Refused(refusal)),
+    }
 }
 
-async fn send_response(
-    stream: &mut PeerStream,
-    response: &HelloResponse,
-    format: HelloFormat,
-) -> Result<(), InboundError> {
-    let response = encode_answer(response, format).map_err(ReadFrameError::from)?;
+async fn send_response(stream: &mut PeerStream, response: &HelloResponse) -> Result<(), InboundError> {
+    let response = encode_answer(response).map_err(ReadFrameError::from)?;
     stream.write_all(&response).await?;
     Ok(stream.flush().await?)
 }

@@ -22,8 +22,8 @@ use super::encryption;
 use super::events::PeerState;
 use super::frame::FrameKind;
 use super::hello::{
-    Abilities, Hello, HelloEnd, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane,
-    MAX_HELLO_BYTES, Protocol, Refusal, decode_answer, encode_stream_hello,
+    Abilities, FIRST_FORMAT, Hello, HelloEnd, HelloError, HelloResponse, Identity, Introduction, Lane,
+    MAX_HELLO_BYTES, OUTDATED, Protocol, Refusal, decode_answer, encode_stream_hello,
 };
 use super::options::PeerLimits;
 use super::other_clusters::Encounter;
@@ -64,6 +64,8 @@ pub(super) struct Link {
     patience: Mutex<u32>,
     /// Why the node has refused the last attempt to connect, if it runs and the reason lies with this one.
     pub(super) refusal: Mutex<Option<Refusal>>,
+    /// Whether the last attempt to connect has found a release before 0.4.0.
+    pub(super) is_outdated: AtomicBool,
     control: LaneLink,
     streams: Vec<Stream>,
     choice: StreamChoice,
@@ -157,6 +159,7 @@ impl Link {
             ended: watch::Sender::new(false),
             patience: Mutex::new(1),
             refusal: Mutex::default(),
+            is_outdated: AtomicBool::new(false),
             control: LaneLink::new(SendQueue::new(limits.control_queue_bytes)),
             streams: (0..streams).map(stream).collect(),
             connecting: Budget::new(1),
@@ -171,6 +174,12 @@ impl Link {
         if lane == Lane::Bulk {
             self.bulk_connections.send_replace(());
         }
+    }
+
+    /// Remembers how the last attempt to connect the control lane has ended.
+    fn note_attempt(&self, error: Option<&ConnectError>) {
+        *self.refusal.lock() = error.and_then(ConnectError::refusal_of_this_node);
+        self.is_outdated.store(matches!(error, Some(ConnectError::Outdated)), Ordering::Relaxed);
     }
 
     pub(super) fn address(&self) -> String {
@@ -272,11 +281,6 @@ impl Link {
         self.control_connection().is_none_or(|connected| connected.abilities.levels.newest() >= level)
     }
 
-    /// Whether the process at the other end knows messages of this version of the protocol.
-    pub(super) fn knows(&self, since: Protocol) -> bool {
-        self.control_connection().is_some_and(|connected| connected.protocol >= since)
-    }
-
     /// The process at the other end of the control connection.
     pub(super) fn identity(&self) -> Option<Identity> {
         self.control_connection().map(|connected| connected.identity)
@@ -330,6 +334,8 @@ enum ConnectError {
     Rejected(Refusal),
     #[error("refused by this node: {0}")]
     RejectedHere(Refusal),
+    #[error("the other node {OUTDATED}")]
+    Outdated,
 }
 
 fn millis(duration: Duration) -> String {
@@ -360,6 +366,7 @@ impl ConnectError {
                 | Refusal::OtherVersion
                 | Refusal::Unknown),
             ) if !helix_raft::planted("refusing-node-is-down") => Some(*refusal),
+            Self::Outdated => Some(Refusal::OtherVersion),
             _ => None,
         }
     }
@@ -368,6 +375,7 @@ impl ConnectError {
         match self {
             Self::Refused => PeerState::Refused,
             Self::Rejected(refusal) | Self::RejectedHere(refusal) => PeerState::Rejected(*refusal),
+            Self::Outdated => PeerState::Rejected(Refusal::OtherVersion),
             Self::Name(_)
             | Self::Unreachable(_)
             | Self::Encryption(_)
@@ -455,7 +463,7 @@ async fn keep_connected(
             attempt = attempt => attempt,
         };
         if lane == Lane::Control {
-            *link.refusal.lock() = attempt.as_ref().err().and_then(ConnectError::refusal_of_this_node);
+            link.note_attempt(attempt.as_ref().err());
         }
         let wait = match attempt {
             Ok((stream, connected)) => {
@@ -505,11 +513,10 @@ async fn keep_connected(
     }
 }
 
-/// A node without a cluster needs only the control lane, and earlier releases know only one stream. Whatever
+/// A node without a cluster needs only the control lane, and further streams wait for that lane. Whatever
 /// changes that renews the connections.
 fn is_wanted(context: &PeerContext, link: &Link, (lane, stream): Flow) -> bool {
-    lane == Lane::Control
-        || (context.me().cluster.is_some() && (stream == 0 || link.knows(Protocol::STREAMS)))
+    lane == Lane::Control || (context.me().cluster.is_some() && (stream == 0 || link.control.is_connected()))
 }
 
 /// Connects to the first address at which the node is. That of `--peers` wins for as long as it works.
@@ -547,7 +554,9 @@ async fn search(
             Err(error) => error,
         };
         let is_trusted = address.source == Source::Listed && !link.addresses.lock().has_moved;
-        if !error.is_absence() && (is_trusted || matches!(error, ConnectError::Rejected(_))) {
+        if !error.is_absence()
+            && (is_trusted || matches!(error, ConnectError::Rejected(_) | ConnectError::Outdated))
+        {
             return Err(error);
         }
         if failure.is_none() || address.text == link.address() {
@@ -557,31 +566,22 @@ async fn search(
     Err(failure.unwrap_or(ConnectError::Refused))
 }
 
-/// Connects, in the format of the first release if the other node knows no other.
 async fn connect_to(
     context: &PeerContext,
     link: &Link,
     flow: Flow,
     address: &Address,
 ) -> Result<(PeerStream, Connected), ConnectError> {
-    let connect_as = |format| async move {
-        let mut stream = dial(context, address).await?;
-        if let Some(reactor) = context.env.reactor().filter(|_| flow.0 == Lane::Data) {
-            stream = stream.move_to(reactor).map_err(ConnectError::Unreachable)?;
-        }
-        let greeting = async {
-            let stream = encrypt(context, link, flow, address, stream).await?;
-            shake_hands(context, link, flow, stream, format).await
-        };
-        let limit = context.heartbeats.connect_timeout();
-        timeout(limit, greeting).await.map_err(|_| ConnectError::Timeout(limit))?
-    };
-    match connect_as(HelloFormat::Extensible).await {
-        Err(ConnectError::Rejected(Refusal::OtherVersion)) if context.level() == Level::FIRST => {
-            connect_as(HelloFormat::First).await
-        }
-        other => other,
+    let mut stream = dial(context, address).await?;
+    if let Some(reactor) = context.env.reactor().filter(|_| flow.0 == Lane::Data) {
+        stream = stream.move_to(reactor).map_err(ConnectError::Unreachable)?;
     }
+    let greeting = async {
+        let stream = encrypt(context, link, flow, address, stream).await?;
+        shake_hands(context, link, flow, stream).await
+    };
+    let limit = context.heartbeats.connect_timeout();
+    timeout(limit, greeting).await.map_err(|_| ConnectError::Timeout(limit))?
 }
 
 /// Connects to the first of the addresses behind a name that answers.
@@ -624,13 +624,12 @@ async fn shake_hands(
     link: &Link,
     flow: Flow,
     mut stream: PeerStream,
-    format: HelloFormat,
 ) -> Result<(PeerStream, Connected), ConnectError> {
     let me = context.me();
     let (about, address) = (context.about.clone(), context.address.clone());
     let hello = Hello { lane: flow.0, from: me, to: link.node, about, address };
     let end = HelloEnd { stream: flow.1, is_of_majority: context.split.minority().is_some() };
-    let hello = encode_stream_hello(&hello, end, format).map_err(ReadFrameError::from)?;
+    let hello = encode_stream_hello(&hello, end).map_err(ReadFrameError::from)?;
     stream.write_all(&hello).await.map_err(ReadFrameError::from)?;
     stream.flush().await.map_err(ReadFrameError::from)?;
     // No data follows the response, so dropping this buffer loses nothing.
@@ -642,17 +641,19 @@ async fn shake_hands(
         return Err(HelloError::Foreign.into());
     }
     let (meta, _) = reader.body(&header).await?;
-    let (identity, about) = match decode_answer(&meta)? {
-        HelloResponse::Welcome(identity, about) => (identity, about),
-        HelloResponse::Refused(refusal) => return Err(ConnectError::Rejected(refusal)),
+    let (identity, about) = match decode_answer(&meta) {
+        Ok(HelloResponse::Welcome(_, about)) if about.abilities.is_outdated() => {
+            return Err(ConnectError::Outdated);
+        }
+        Ok(HelloResponse::Welcome(identity, about)) => (identity, about),
+        Ok(HelloResponse::Refused(refusal)) => return Err(ConnectError::Rejected(refusal)),
+        Err(HelloError::Version(FIRST_FORMAT)) => return Err(ConnectError::Outdated),
+        Err(error) => return Err(error.into()),
     };
+    let protocol = context.about.abilities.common_protocol(&about.abilities);
+    let protocol = protocol.ok_or(ConnectError::RejectedHere(Refusal::OtherVersion))?;
     check_identity(context, link, &identity, &about).map_err(ConnectError::RejectedHere)?;
-    let abilities = about.abilities;
-    let protocol = context.about.abilities.common_protocol(&abilities);
-    let protocol = protocol
-        .filter(|it| flow.1 == 0 || *it >= Protocol::STREAMS)
-        .ok_or(ConnectError::RejectedHere(Refusal::OtherVersion))?;
-    Ok((stream, Connected { identity, abilities, protocol, since: Instant::now() }))
+    Ok((stream, Connected { identity, abilities: about.abilities, protocol, since: Instant::now() }))
 }
 
 /// Checks that the expected node responds, and records its process.

@@ -65,9 +65,6 @@ impl Outgoing {
 /// Why a message was not queued.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum NotSent {
-    /// The release of the other node does not know the message.
-    #[error("the release of the other node does not know the message")]
-    UnknownMessage,
     /// There is no connection.
     #[error("there is no connection to the node")]
     NotConnected,

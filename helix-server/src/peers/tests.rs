@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::codec::repair::RepairMessage;
 use super::codec::user_call::{UserCallMessage, UserCallPart, UserRequest};
 use super::control::ControlMessage;
-use super::hello::{Abilities, Hello, HelloFormat, Identity, Introduction, Lane, Protocol, Refusal};
+use super::hello::{Abilities, Hello, Identity, Introduction, Lane, Protocol, Refusal};
 use super::*;
 use crate::broker::user_calls::UserCalls;
 use crate::cluster::{ClusterLink, Member};
@@ -508,25 +508,70 @@ fn repair_requests_and_responses_arrive() {
 }
 
 #[test]
-fn requests_of_users_reach_only_nodes_that_know_them() {
+fn requests_of_users_reach_a_node_of_the_oldest_protocol() {
     let message = UserCallMessage { id: 7, part: UserCallPart::Response, body: Bytes::from_static(b"all") };
-    for newest in [Protocol::QUERIES, Protocol::TOLERANT] {
+    let mut net = Net::new();
+    let mut one = net.start(identity(1, 1));
+    net.newest = Protocol::OLDEST;
+    let mut two = net.start(identity(2, 1));
+    one.wait_until_connected();
+    two.wait_until_connected();
+    assert_eq!(one.handle.protocol_with(NodeId(2)), Some(Protocol(17)));
+    one.handle.send_user_call(NodeId(2), &message).unwrap();
+    let received = two.wait(|event| match event {
+        Event::UserCall(from, message) => Some((from, message)),
+        _ => None,
+    });
+    assert_eq!(received, (NodeId(1), message));
+    net.stop(&one);
+    net.stop(&two);
+}
+
+/// What node 2 with disk 200 says of itself in cluster `[9; 16]`.
+const OLD_IDENTITY: &[u8] = b"\x04\xc8\x01\x04\x01\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t\t";
+/// Protocols 3 to 15, levels 1 to 20, process 8 and mark 50.
+const OLD_INTRODUCTION: &[u8] = b"\x03\x0f\x01\x0dhelix.version\x01\x14\x08\x32";
+
+#[test]
+fn a_caller_of_a_release_before_0_4_0_is_refused_and_its_cluster_is_noted() {
+    use std::io::{Read, Write};
+
+    let first = [b"HLXP\x03\0\0", OLD_IDENTITY, b"\x02"].concat();
+    let extensible = [b"HLXP\x04\0\0", OLD_IDENTITY, b"\x02", OLD_INTRODUCTION, b"\0"].concat();
+    for old_hello in [first, extensible] {
         let mut net = Net::new();
-        let mut one = net.start(identity(1, 1));
-        net.newest = newest;
-        let mut two = net.start(identity(2, 1));
-        one.wait_until_connected();
-        two.wait_until_connected();
-        if newest == Protocol::TOLERANT {
-            assert_eq!(one.handle.send_user_call(NodeId(2), &message), Err(NotSent::UnknownMessage));
-        } else {
-            one.handle.send_user_call(NodeId(2), &message).unwrap();
-            let received = two.wait(|event| match event {
-                Event::UserCall(from, message) => Some((from, message)),
-                _ => None,
-            });
-            assert_eq!(received, (NodeId(1), message.clone()));
-        }
+        let one = net.start(Identity { cluster: None, ..identity(1, 1) });
+        let mut stream = std::net::TcpStream::connect(&net.addresses[0].1).unwrap();
+        stream.write_all(&frame::encode(frame::FrameKind::Hello, &old_hello).unwrap()).unwrap();
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).unwrap();
+        assert_eq!(&response[frame::FRAME_HEADER_BYTES..], b"HLXP\x04\0\x01\x01\x05", "OtherVersion");
+        // A blank node founds no cluster while another one calls it.
+        let callers = Vec::from_iter(one.handle.other_clusters().iter().map(|it| (it.node, it.cluster)));
+        assert_eq!(callers, [(NodeId(2), CLUSTER)]);
+        net.stop(&one);
+    }
+}
+
+#[test]
+fn a_peer_of_a_release_before_0_4_0_counts_as_running_until_it_is_upgraded() {
+    use std::io::Write;
+
+    let refusal_in_first_format = b"HLXP\x03\0\x01\x05".to_vec();
+    let welcome = [b"HLXP\x04\0\0", OLD_IDENTITY, OLD_INTRODUCTION].concat();
+    for old_response in [refusal_in_first_format, welcome] {
+        let mut net = Net::new();
+        let mut one = net.start(Identity { cluster: None, ..identity(1, 1) });
+        let response = frame::encode(frame::FrameKind::HelloResponse, &old_response).unwrap();
+        let (mut stream, _) = net.listeners[1].as_ref().unwrap().accept().unwrap();
+        stream.write_all(&response).unwrap();
+        assert_eq!(one.wait_for_peer(|_| true), PeerState::Rejected(Refusal::OtherVersion));
+        assert_eq!(one.handle.outdated_nodes(), [NodeId(2)]);
+        assert_eq!(one.handle.refusal_by(NodeId(2)), Some(Refusal::OtherVersion));
+
+        let two = net.start(identity(2, 5));
+        one.wait_for_peer(|state| matches!(state, PeerState::Connected(_)));
+        assert_eq!(one.handle.outdated_nodes(), []);
         net.stop(&one);
         net.stop(&two);
     }
@@ -603,7 +648,7 @@ fn messages_of_a_later_release_are_ignored_and_counted() {
     let abilities = Abilities::with_levels(SupportedLevels::default());
     let about = Introduction { abilities, process: 1, mark: 0 };
     let hello = Hello { lane: Lane::Control, from: identity(2, 1), to: NodeId(1), about, address: None };
-    stream.write_all(&hello::encode_hello(&hello, HelloFormat::Extensible).unwrap()).unwrap();
+    stream.write_all(&hello::encode_hello(&hello).unwrap()).unwrap();
     let mut header = [0; frame::FRAME_HEADER_BYTES];
     stream.read_exact(&mut header).unwrap();
     let known = ControlMessage::Request { id: 1, command: vec![1, 2, 3] };
@@ -620,31 +665,29 @@ fn messages_of_a_later_release_are_ignored_and_counted() {
 }
 
 #[test]
-fn groups_keep_their_order_on_several_streams_and_earlier_releases_get_one() {
-    for (newest, connections) in [(Protocol::NEWEST, 4), (Protocol::DIGESTS, 1)] {
-        let mut net = Net::new();
-        (net.limits.bulk_bytes, net.streams) = (50_000, 4);
-        let one = net.start(identity(1, 1));
-        (net.newest, net.streams) = (newest, 1);
-        let mut two = net.start(identity(2, 1));
-        let counts = || one.handle.roster().pop().map(|it| [it.data.connections, it.bulk.connections]);
-        wait_until("all streams", || counts() == Some([connections; 2]));
-        for (index, group) in (1..=6).flat_map(|index| (0..8).map(move |group| (index, GroupId(group)))) {
-            let body = append(index, vec![Bytes::from(vec![1; [10, 80_000][index as usize % 2]])]);
-            one.handle.send_raft(Message { group, ..message(2, identity(1, 1), body) });
-        }
-        let mut received = [0; 8];
-        while received != [6; 8] {
-            let Message { group, body: MessageBody::Append(append), .. } = two.receive().message else {
-                panic!("not an append")
-            };
-            received[group.0 as usize] += 1;
-            assert_eq!(append.seq, received[group.0 as usize]);
-        }
-        assert_eq!(counts(), Some([connections; 2]));
-        net.stop(&one);
-        net.stop(&two);
+fn groups_keep_their_order_on_several_streams() {
+    let mut net = Net::new();
+    (net.limits.bulk_bytes, net.streams) = (50_000, 4);
+    let one = net.start(identity(1, 1));
+    net.streams = 1;
+    let mut two = net.start(identity(2, 1));
+    let counts = || one.handle.roster().pop().map(|it| [it.data.connections, it.bulk.connections]);
+    wait_until("all streams", || counts() == Some([4; 2]));
+    for (index, group) in (1..=6).flat_map(|index| (0..8).map(move |group| (index, GroupId(group)))) {
+        let body = append(index, vec![Bytes::from(vec![1; [10, 80_000][index as usize % 2]])]);
+        one.handle.send_raft(Message { group, ..message(2, identity(1, 1), body) });
     }
+    let mut received = [0; 8];
+    while received != [6; 8] {
+        let Message { group, body: MessageBody::Append(append), .. } = two.receive().message else {
+            panic!("not an append")
+        };
+        received[group.0 as usize] += 1;
+        assert_eq!(append.seq, received[group.0 as usize]);
+    }
+    assert_eq!(counts(), Some([4; 2]));
+    net.stop(&one);
+    net.stop(&two);
 }
 
 #[test]

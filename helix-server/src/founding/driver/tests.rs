@@ -14,9 +14,10 @@ use crate::durable::state::WriteMode;
 use crate::durable::state_file::start;
 use crate::env::{Env, tcp_listener};
 use crate::ids::ReplicaId;
+use crate::levels::SupportedLevels;
 use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::UserCallMessage;
-use crate::peers::hello::Introduction;
+use crate::peers::hello::{Abilities, Introduction};
 use crate::peers::{HeartbeatTiming, Inbound, PeerEvents, PeerLimits, Peers, PeersOptions, ReceivePermit};
 
 struct Mailbox {
@@ -68,7 +69,11 @@ fn node(disk: &FaultyDisk, number: i32, listener: TcpListener, listed: &[(NodeId
     };
     let options = PeersOptions {
         me,
-        about: Introduction::of_first_release(),
+        about: Introduction {
+            abilities: Abilities::with_levels(SupportedLevels::default()),
+            process: 0,
+            mark: 0,
+        },
         env: Env::real(),
         listener: tcp_listener(listener).unwrap(),
         tls: None,

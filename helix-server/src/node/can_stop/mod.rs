@@ -210,24 +210,13 @@ async fn ask_others(
     peers: &PeerSnapshot,
 ) -> (Vec<ReplicaId>, Vec<String>) {
     let others: Vec<_> = image.brokers().filter(|other| other.node != broker.node()).collect();
-    let is_first_release = |node| broker.parts.cluster.first_release_connected_for(node).is_some();
-    let mut least_time = LEAST_READY_TIME;
-    if others.iter().any(|other| is_first_release(other.node)) {
-        // Leaders of the first release count a restarted replica as in sync until it has lagged for this long.
-        least_time += Duration::from_millis(broker.config().replica_lag_time_max_ms);
-    }
-    let answers = join_all(others.into_iter().map(|other| ask(broker, peers, other, least_time))).await;
+    let answers = join_all(others.into_iter().map(|other| ask(broker, peers, other))).await;
     let (ready, absent): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
     (ready.into_iter().flatten().collect(), absent.into_iter().filter_map(Result::err).collect())
 }
 
 /// Asks a node whether it is ready.
-async fn ask(
-    broker: &Broker,
-    peers: &PeerSnapshot,
-    other: &BrokerRegistration,
-    least_time: Duration,
-) -> Result<ReplicaId, String> {
+async fn ask(broker: &Broker, peers: &PeerSnapshot, other: &BrokerRegistration) -> Result<ReplicaId, String> {
     if !peers.counts_without_me(other.replica) {
         return Err(format!("the disk of node {} stores no records", other.node));
     }
@@ -238,7 +227,7 @@ async fn ask(
         Err("it can't be reached".to_owned())
     };
     match answer {
-        Ok(time) if time >= least_time => Ok(other.replica),
+        Ok(time) if time >= LEAST_READY_TIME => Ok(other.replica),
         Ok(_) => Err(format!("node {} has been ready only for a moment", other.node)),
         Err(reason) => Err(format!("node {} is not ready: {reason}", other.node)),
     }

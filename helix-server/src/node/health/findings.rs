@@ -175,6 +175,13 @@ pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {
     (!others.is_empty()).then(|| Condition::OtherCluster.found(broker.node(), advice))
 }
 
+/// A node only serves at a level that releases before 0.4.0 lack, so such a node is a single straggler.
+pub(super) fn of_outdated_nodes(broker: &Broker) -> Option<Finding> {
+    let node = *broker.parts.cluster.outdated_nodes().first()?;
+    let advice = format!("Node {node} runs a release before 0.4.0: start it with this release.");
+    Some(Condition::OutdatedPeer.found(broker.node(), advice))
+}
+
 fn list(broker: &Broker, groups: &[GroupId]) -> String {
     let mut names = partition_names(&broker.image(), groups);
     let unnamed = groups.len() - names.len();

@@ -13,7 +13,6 @@ use crate::broker::Broker;
 use crate::coordinator::node_call::{Callee, MAX_PROBE_BYTES};
 use crate::ids::NodeId;
 use crate::ordered::CollectOrdered;
-use crate::peers::hello::Protocol;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// A lag is noticed after some seconds. The buffers of the network have then taken much at once, and take
@@ -69,9 +68,7 @@ pub(super) async fn run(broker: &Broker) {
 
 async fn is_own_link_slow(broker: &Broker, partners: &BTreeSet<NodeId>, first: &Sample) -> bool {
     let cluster = &broker.parts.cluster;
-    let is_third = |node: &NodeId| {
-        !partners.contains(node) && broker.is_alive(*node) && !cluster.is_older(*node, Protocol::STORES)
-    };
+    let is_third = |node: &NodeId| !partners.contains(node) && broker.is_alive(*node);
     let thirds = Vec::from_iter(cluster.nodes().into_iter().filter(is_third).take(MAX_THIRD_NODES));
     if thirds.is_empty() {
         // Two partners are each other's third node.
@@ -82,9 +79,6 @@ async fn is_own_link_slow(broker: &Broker, partners: &BTreeSet<NodeId>, first: &
     let in_bytes = probe_bytes(most_growth(partners, &first.received, &now.received), now.at - first.at);
     let probe = async |node| {
         Callee::new(broker, node).send_probe(out_bytes, PROBE_LIMIT).await?;
-        if cluster.is_older(node, Protocol::RECOVERY) {
-            return Some(());
-        }
         Callee::new(broker, node).fetch_probe(in_bytes, PROBE_LIMIT).await
     };
     join_all(Vec::from_iter(thirds.into_iter().map(probe))).await.iter().all(Option::is_none)

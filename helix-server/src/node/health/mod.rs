@@ -27,7 +27,6 @@ use crate::cluster::health::{HealthReport, HealthView, NodeHealth, Stalls};
 use crate::env::{Job, Task};
 use crate::ids::NodeId;
 use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
-use crate::peers::hello::Protocol;
 use crate::watch;
 
 /// No leadership goes to a node whose report is older.
@@ -187,6 +186,7 @@ impl Checker {
         found.extend(findings::of_lost_ends(broker).or_else(|| findings::of_damage(broker)));
         found.extend(findings::of_lone_replicas(broker));
         found.extend(findings::of_other_clusters(broker));
+        found.extend(findings::of_outdated_nodes(broker));
         found.extend(findings::of_split(broker));
         let fitness = fitness_of(&found);
         let is_worse = fitness.is_sick()
@@ -206,12 +206,6 @@ fn add_others(view: &mut HealthView, broker: &Broker, received: &Received) {
     for other in broker.image().brokers().filter(|it| it.node != broker.node() && broker.is_alive(it.node)) {
         let mut report = HealthReport::default();
         match received.get(&other.replica) {
-            _ if broker.parts.cluster.is_older(other.node, Protocol::CONDITIONS) => {
-                report.can_take_over = true;
-                report
-                    .findings
-                    .push(Condition::Unknown.found(other.node, "Its release doesn't tell: upgrade it."));
-            }
             Some((at, last)) if at.elapsed() < UNKNOWN_AFTER => {
                 report.clone_from(last);
                 report.can_take_over &= at.elapsed() < FRESH_FOR;

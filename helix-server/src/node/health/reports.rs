@@ -13,7 +13,6 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::cluster::health::HealthReport;
 use crate::ids::NodeId;
-use crate::peers::hello::Protocol;
 use crate::watch;
 
 /// Also the timeout, which bounds the error of a clock's reading.
@@ -32,9 +31,7 @@ pub(super) async fn gather(broker: &Broker, received: &Mutex<Received>, knows_ti
     let (cluster, clock, begun) = (&broker.parts.cluster, broker.env().clock(), Instant::now());
     loop {
         let (asked, nodes) = (Instant::now(), cluster.nodes());
-        // Earlier releases tell no time. Where they are needed for a majority, fewer clocks have to do.
-        let older = nodes.iter().filter(|node| cluster.is_older(**node, Protocol::CONDITIONS)).count();
-        clock.expect((broker.cluster_size().min(MAX_CLOCKS) / 2).saturating_sub(older), &nodes);
+        clock.expect(broker.cluster_size().min(MAX_CLOCKS) / 2, &nodes);
         let ask = async |node: NodeId| {
             let (disk, _) = cluster.process_on(node)?;
             let (report, reading) = broker.parts.leader_requests.health(node, asked + INTERVAL).await?;

@@ -9,10 +9,8 @@ use crate::broker::Broker;
 use crate::cluster::stores::{Peer, Stores};
 use crate::config::tiering::is_enabled;
 use crate::controller::commands::BrokerRegistration;
-use crate::levels::Level;
 use crate::ops::conditions::{Condition, Finding};
 use crate::ordered::CollectOrdered;
-use crate::peers::hello::Protocol;
 use crate::tier::members::NOT_OWNED;
 use crate::tier::remote::NO_STORE;
 
@@ -46,10 +44,7 @@ impl StoreCheck {
         let peer = |&BrokerRegistration { node, replica, .. }: &BrokerRegistration| {
             let (is_alive, report) =
                 (broker.is_alive(node), received.get(&replica).and_then(|(_, it)| it.store.clone()));
-            // Only a connection tells the release.
-            let may_be_older = !is_alive && report.is_none() && image.levels().helix() < Level::ATTACHMENTS;
-            let is_older = may_be_older || broker.parts.cluster.is_older(node, Protocol::STORES);
-            (replica, Peer { node, is_alive, is_older, report })
+            (replica, Peer { node, is_alive, report })
         };
         let others = image.brokers().filter(|it| it.node != broker.node() && !image.is_dead(it.node));
         let probe = tier.probe.lock();

@@ -17,7 +17,7 @@ use helix_server::peers::codec::user_call::{self, UserCallMessage, UserCallPart,
 use helix_server::peers::control::{self, ControlMessage, FoundingStatus, LeaderDelta};
 use helix_server::peers::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use helix_server::peers::hello::{
-    self, Abilities, Hello, HelloFormat, HelloResponse, Identity, Introduction, Known, Lane, Refusal,
+    self, Abilities, Hello, HelloResponse, Identity, Introduction, Known, Lane, Refusal,
 };
 use helix_wal::Payload;
 
@@ -98,9 +98,9 @@ fn meta_of(frame: &Bytes, kind: FrameKind) -> Bytes {
 }
 
 fn check_hello(meta: &[u8]) {
-    let Ok((hello, format)) = within(max_allocated(meta.len()), || hello::decode_hello(meta)) else { return };
-    let again = meta_of(&hello::encode_hello(&hello, format).unwrap(), FrameKind::Hello);
-    assert_eq!(hello::decode_hello(&again), Ok((hello.clone(), format)));
+    let Ok(hello) = within(max_allocated(meta.len()), || hello::decode_hello(meta)) else { return };
+    let again = meta_of(&hello::encode_hello(&hello).unwrap(), FrameKind::Hello);
+    assert_eq!(hello::decode_hello(&again), Ok(hello.clone()));
     for incarnation in [None, Some(Incarnation(3))] {
         let known = Known {
             is_listed: true,
@@ -111,7 +111,7 @@ fn check_hello(meta: &[u8]) {
         };
         if let Err(refusal) = hello::admit(&ME, &hello, &known) {
             let answer = meta_of(
-                &hello::encode_answer(&HelloResponse::Refused(refusal), format).unwrap(),
+                &hello::encode_answer(&HelloResponse::Refused(refusal)).unwrap(),
                 FrameKind::HelloResponse,
             );
             assert!(answer.len() <= hello::MAX_HELLO_BYTES);
@@ -121,7 +121,7 @@ fn check_hello(meta: &[u8]) {
 
 fn check_hello_answer(meta: &[u8]) {
     let Ok(answer) = within(max_allocated(meta.len()), || hello::decode_answer(meta)) else { return };
-    let again = hello::encode_answer(&answer, HelloFormat::Extensible).unwrap();
+    let again = hello::encode_answer(&answer).unwrap();
     let again = meta_of(&again, FrameKind::HelloResponse);
     assert_eq!(hello::decode_answer(&again), Ok(answer));
 }
@@ -217,8 +217,6 @@ const fn identity(number: i32, incarnation: u64) -> Identity {
     }
 }
 
-const FORMATS: [HelloFormat; 2] = [HelloFormat::First, HelloFormat::Extensible];
-
 fn about() -> Introduction {
     Introduction { abilities: Abilities::with_levels(SupportedLevels::default()), process: 4, mark: 7 }
 }
@@ -235,17 +233,15 @@ fn seeds() -> Vec<Vec<u8>> {
             about: about(),
             address: Some("node2:7000".to_owned()),
         };
-        for format in FORMATS {
-            let frame = hello::encode_hello(&hello, format).unwrap();
-            seeds.push(input(HELLO, &frame[FRAME_HEADER_BYTES..]));
-            seeds.push(input(STREAM, &frame));
-        }
+        let frame = hello::encode_hello(&hello).unwrap();
+        seeds.push(input(HELLO, &frame[FRAME_HEADER_BYTES..]));
+        seeds.push(input(STREAM, &frame));
     }
+    // A hello of the first release.
+    seeds.push(input(HELLO, b"HLXP\x03\0\x01\x04\xc8\x01\x04\0\x02"));
     for answer in [HelloResponse::Welcome(ME, about()), HelloResponse::Refused(Refusal::SameDisk)] {
-        for format in FORMATS {
-            let frame = hello::encode_answer(&answer, format).unwrap();
-            seeds.push(input(HELLO_ANSWER, &frame[FRAME_HEADER_BYTES..]));
-        }
+        let frame = hello::encode_answer(&answer).unwrap();
+        seeds.push(input(HELLO_ANSWER, &frame[FRAME_HEADER_BYTES..]));
     }
     let mut conversation = Vec::new();
     for message in control_messages() {

@@ -537,7 +537,7 @@ async fn cluster_without_expiry() -> (World, Place) {
     let (mut world, _) = cluster(ViaStore::DEFAULTS).await;
     for machine in &mut world.machines {
         machine.kill_process();
-        machine.limit_protocol(Protocol::RECOVERY);
+        machine.limit_protocol(Protocol::OLDEST);
         machine.start();
     }
     sleep(10 * SETTLED).await;
