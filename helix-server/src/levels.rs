@@ -74,6 +74,8 @@ impl Level {
     pub const RECOVERIES: Self = Self(26);
     /// The highest level that this release supports.
     pub const NEWEST: Self = Self::RECOVERIES;
+    /// The lowest level at which this release serves. Data of an earlier one needs a migration.
+    pub const LOWEST_SERVED: Self = Self::SHARED_OBJECTS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;
@@ -143,6 +145,18 @@ impl SupportedLevels {
     #[must_use]
     pub fn newest(&self) -> Level {
         self.of(HELIX_VERSION).map_or(Level::FIRST, |range| range.max)
+    }
+
+    /// The lowest level of [`HELIX_VERSION`] at which the release opens partitions. It reads all lower ones.
+    #[must_use]
+    pub fn lowest_served(&self) -> Level {
+        Level::LOWEST_SERVED.min(self.newest())
+    }
+
+    /// Whether the release opens partitions and serves clients at this level of [`HELIX_VERSION`].
+    #[must_use]
+    pub fn serves(&self, in_force: Level) -> bool {
+        in_force >= self.lowest_served()
     }
 
     /// The first level in force that this release does not support.

@@ -1,6 +1,6 @@
 //! Rolls a cluster under load from an earlier release to a later one and back, one node at a time, and raises
-//! the feature level at the end. No message may fail, and a compacted topic keeps all records until then.
-//! Afterwards transactions and the consumer protocol of groups work.
+//! the feature level at the end. No message may fail. Afterwards compaction, transactions and the consumer
+//! protocol of groups work.
 
 use std::error::Error;
 use std::fmt;
@@ -23,7 +23,6 @@ use crate::client::{ClientError, ClusterClient, TopicSpec};
 use crate::cluster::{Cluster, ClusterError, ClusterOptions, DEADLINE};
 use crate::connection::{Connection, RESPONSE_TIMEOUT};
 use crate::groups::ConsumerGroup;
-use crate::groups::consumer_member::ConsumerMember;
 use crate::history::ReadLog;
 use crate::metrics;
 use crate::progress::Progress;
@@ -37,12 +36,8 @@ const NODES: u32 = 3;
 const FEATURE: &str = "helix.version";
 /// How long the leaders may take to return to the preferred replicas after the last restart.
 const LEADERS_DEADLINE: Duration = Duration::from_secs(300);
-/// The feature level from which topics are compacted.
-const COMPACTION_LEVEL: i16 = 6;
-/// The feature level from which producers can use transactions.
-const TRANSACTIONS_LEVEL: i16 = 7;
-/// The feature level from which groups can use the consumer protocol, and have configurations.
-const CONSUMER_GROUPS_LEVEL: i16 = 8;
+/// The feature level of the first release from which a cluster can roll.
+const LOWEST_ROLLING_LEVEL: i16 = 24;
 const GROUP: &str = "upgraded";
 /// The resource type of a group's configurations.
 const GROUP_RESOURCE: i8 = 32;
@@ -97,13 +92,16 @@ pub enum UpgradeError {
     /// The compacted topic is wrong.
     #[error(transparent)]
     Table(#[from] TableError),
+    /// The earlier release is older than 0.4.0.
+    #[error("a release with feature level {0} can't be upgraded node by node: begin with 0.4.0 or later")]
+    TooOld(i16),
     /// The feature level could not be raised.
     #[error("the feature level can't be raised: {0}")]
     Level(String),
     /// A transaction has failed, or a reader has got the wrong records.
     #[error("transactions after the upgrade: {0}")]
     Transactions(String),
-    /// The consumer protocol works before the level is raised, or does not afterwards.
+    /// The consumer protocol does not work after the upgrade.
     #[error("the consumer protocol of groups: {0}")]
     Groups(String),
 }
@@ -160,6 +158,9 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         settings: vec![("default.replication.factor".to_owned(), NODES.to_string())],
     })?;
     let earlier_level = newest_level(&cluster)?;
+    if earlier_level < LOWEST_ROLLING_LEVEL {
+        return Err(UpgradeError::TooOld(earlier_level));
+    }
     let table = Table::small("table", NODES, &[("segment.ms", "1000")]);
     table.create(&cluster.bootstrap())?;
     table.write(&cluster.bootstrap(), 0..TABLE_UPDATES, None)?;
@@ -178,10 +179,6 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         let rolled = roll(&mut cluster, &loads, release)?;
         progress.note(&format!("all nodes run {}", release.name));
         rolls.push(rolled);
-        if earlier_level < CONSUMER_GROUPS_LEVEL && newest_level(&cluster)? >= CONSUMER_GROUPS_LEVEL {
-            refuses_consumer_protocol(&cluster).map_err(|error| UpgradeError::Groups(error.to_string()))?;
-            progress.note("the consumer protocol of groups is refused");
-        }
     }
     let restarted = Instant::now();
     let leaders_back = if options.awaits_leaders {
@@ -191,25 +188,16 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         None
     };
     let level = newest_level(&cluster)?;
-    let found = table.restore(&cluster.bootstrap(), || 0)?;
-    if earlier_level < COMPACTION_LEVEL && found.records != TABLE_UPDATES {
-        return Err(TableError::Wrong(format!(
-            "records were removed before the level was raised: {found:?}"
-        ))
-        .into());
-    }
     if level > earlier_level {
         raise_level(&cluster, level)?;
         progress.note("the feature level is raised");
         refuses_earlier_release(&mut cluster, &loads, options)?;
     }
-    check_features(&cluster, loads.client(), level, progress)?;
+    check_features(&cluster, loads.client(), progress)?;
     loads.await_acknowledged(MESSAGES_BETWEEN)?;
     let (client, outcomes) = loads.stop();
     let verdict = two_loads::verify(&client, outcomes, [ReadLog::default(), ReadLog::default()], progress)?;
-    if level >= COMPACTION_LEVEL {
-        table.await_compacted(&cluster.bootstrap())?;
-    }
+    table.await_compacted(&cluster.bootstrap())?;
     cluster.check_alive()?;
     Ok(UpgradeReport { rolls, leaders_back, verdict })
 }
@@ -240,12 +228,12 @@ fn roll(cluster: &mut Cluster, loads: &TwoLoads, release: &Release) -> Result<Ro
     })
 }
 
-/// Waits until the node says that it can be stopped. The first release has no answer to that.
+/// Waits until the node says that it can be stopped.
 fn await_permission(cluster: &Cluster, node: u32) -> Result<(), TimedOut> {
     let address = cluster.http_address(node);
     wait::until(format!("permission to stop node {node}"), DEADLINE, || {
         match metrics::get(&address, "/health/can-stop").map_err(|error| error.to_string())? {
-            (200 | 404, _) => Ok(()),
+            (200, _) => Ok(()),
             (status, body) => Err(format!("{status}: {body}")),
         }
     })
@@ -333,38 +321,15 @@ fn refuses_earlier_release(
     Ok(())
 }
 
-/// Uses what the level has switched on.
-fn check_features(
-    cluster: &Cluster,
-    client: &ClusterClient,
-    level: i16,
-    progress: Progress,
-) -> Result<(), UpgradeError> {
-    if level >= TRANSACTIONS_LEVEL {
-        for protocol in [Protocol::V1, Protocol::V2] {
-            check_transactions(client, protocol)
-                .map_err(|error| UpgradeError::Transactions(format!("{protocol:?}: {error}")))?;
-        }
-        progress.note("transactions commit and abort");
+fn check_features(cluster: &Cluster, client: &ClusterClient, progress: Progress) -> Result<(), UpgradeError> {
+    for protocol in [Protocol::V1, Protocol::V2] {
+        check_transactions(client, protocol)
+            .map_err(|error| UpgradeError::Transactions(format!("{protocol:?}: {error}")))?;
     }
-    if level >= CONSUMER_GROUPS_LEVEL {
-        check_consumer_protocol(cluster, client).map_err(|error| UpgradeError::Groups(error.to_string()))?;
-        progress.note("a member of the consumer protocol gets its partitions");
-    }
+    progress.note("transactions commit and abort");
+    check_consumer_protocol(cluster, client).map_err(|error| UpgradeError::Groups(error.to_string()))?;
+    progress.note("a member of the consumer protocol gets its partitions");
     Ok(())
-}
-
-/// Before the level is raised, nodes must store nothing that the earlier release can't read.
-fn refuses_consumer_protocol(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut member = runtime.block_on(ConsumerMember::connect(&cluster.bootstrap(), GROUP, TOPICS[0]))?;
-    let joining = runtime.block_on(member.heartbeat()).map_err(|error| error.refusal);
-    let (configuring, unsupported) = (configure_group(cluster)?, Some(ResponseError::UnsupportedVersion));
-    if joining == Err(unsupported) && configuring == unsupported {
-        return Ok(());
-    }
-    Err(format!("before the level is raised, a join gets {joining:?}, a configuration {configuring:?}")
-        .into())
 }
 
 fn check_consumer_protocol(cluster: &Cluster, client: &ClusterClient) -> Result<(), Box<dyn Error>> {

@@ -1,14 +1,17 @@
 //! Decides which feature levels the cluster can use. Pure.
 
-use helix_raft::{Incarnation, ReplicaId};
+use helix_raft::{GroupId, ReplicaId};
 
 use super::commands::{BrokerRegistration, CommandError};
 use super::image::ClusterImage;
 use super::registration::not_supported;
-use crate::durable::founded::{FoundedCluster, FoundingMember};
+use crate::durable::founded::FoundedCluster;
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels, SupportedLevels};
 use crate::ordered::CollectOrdered;
+
+/// The group of the first partition that a cluster creates.
+const FIRST_PARTITION: GroupId = GroupId(1);
 
 /// The disk of a connected node, and what its release supports.
 pub(crate) type Connected = Option<(ReplicaId, SupportedLevels)>;
@@ -76,26 +79,50 @@ pub(crate) fn highest(
     }
     let supported = image.brokers().map(|broker| supported_by(image, broker, &connected));
     let supported: Vec<SupportedLevels> = supported.collect::<Option<_>>()?;
-    let common = |feature: &str| {
-        let newest = |supported: &SupportedLevels| supported.of(feature).map(|range| range.max);
-        supported.iter().map(newest).min().flatten()
-    };
-    let raised = own.iter().filter_map(|(feature, _)| Some((feature, common(feature)?)));
+    let raised = own.iter().filter_map(|(feature, _)| Some((feature, highest_common(&supported, feature)?)));
     let in_force = |feature: &str| image.levels().get(feature).unwrap_or(Level::FIRST);
     let raised: Levels = raised.filter(|(feature, level)| *level > in_force(feature)).collect();
     (!raised.is_empty()).then_some(raised)
 }
 
-/// Whether there is no earlier release to go back to: this one has founded the cluster and has not raised its level
-/// yet, or all founding nodes are registered and no disk has ever been used by an earlier process.
-pub(crate) fn is_new_cluster(image: &ClusterImage, founded: &FoundedCluster) -> bool {
-    let is_first_run = |member: &FoundingMember| {
-        let registered = image.broker(member.node);
-        registered
-            .is_some_and(|broker| broker.replica == member.replica && broker.incarnation == Incarnation(1))
+fn highest_common(supported: &[SupportedLevels], feature: &str) -> Option<Level> {
+    supported.iter().map(|supported| supported.of(feature).map(|range| range.max)).min().flatten()
+}
+
+/// Whether the cluster has never had a level or a topic. Then no operator would go back to an earlier release.
+pub(crate) fn is_unused(image: &ClusterImage) -> bool {
+    image.levels().helix() == Level::FIRST && !image.was_allocated(FIRST_PARTITION)
+}
+
+/// The levels with which a new cluster begins: the highest that its connected founders support. One that is
+/// down has no data yet, and must not keep the others from serving.
+pub(crate) fn of_new_cluster(
+    nodes: &[NodeId],
+    own: &SupportedLevels,
+    connected: impl Fn(NodeId) -> Connected,
+) -> Levels {
+    let supported = Vec::from_iter(nodes.iter().filter_map(|node| Some(connected(*node)?.1)));
+    own.iter().filter_map(|(feature, _)| Some((feature, highest_common(&supported, feature)?))).collect()
+}
+
+/// Like [`check`], but in an unused cluster only the connected nodes count.
+///
+/// # Errors
+/// Names the first node that does not support the levels.
+pub(crate) fn admit(
+    image: &ClusterImage,
+    nodes: &[NodeId],
+    levels: &Levels,
+    connected: impl Fn(NodeId) -> Connected,
+) -> Result<(), CommandError> {
+    if !is_unused(image) {
+        return check(image, nodes, levels, connected);
+    }
+    let refusal = |node: &NodeId| {
+        let (feature, level) = connected(*node)?.1.unsupported(levels)?;
+        Some(not_supported(feature, level, *node))
     };
-    (founded.cluster.has_newer_defaults() && image.levels().helix() == Level::FIRST)
-        || founded.members.iter().all(is_first_run)
+    nodes.iter().find_map(refusal).map_or(Ok(()), Err)
 }
 
 /// The nodes of the cluster: those that have registered, and founders that have yet to.
@@ -125,9 +152,11 @@ pub(crate) fn metadata_replicas(founded: &FoundedCluster, image: &ClusterImage) 
 
 #[cfg(test)]
 mod tests {
+    use helix_raft::Incarnation;
+
     use super::*;
     use crate::controller::commands::{LevelChange, MetadataCommand};
-    use crate::env::Env;
+    use crate::durable::founded::FoundingMember;
     use crate::ids::ClusterId;
     use crate::levels::HELIX_VERSION;
 
@@ -192,18 +221,22 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_new_until_an_earlier_release_may_have_run() {
-        let member = |node| FoundingMember { node: NodeId(node), replica: ReplicaId(node as u64) };
-        let founded =
-            FoundedCluster { cluster: ClusterId::from_bytes([1; 16]), members: vec![member(1), member(2)] };
-        assert!(is_new_cluster(&image(&[1, 1]), &founded));
-        assert!(!is_new_cluster(&image(&[1]), &founded), "node 2 is not registered");
-        assert!(!is_new_cluster(&image(&[1, 2]), &founded));
-        let of_this_release = FoundedCluster { cluster: Env::real().random_cluster_id(), ..founded };
-        assert!(
-            is_new_cluster(&image(&[1, 2]), &of_this_release),
-            "a node has restarted before the level was raised"
-        );
+    fn a_new_cluster_begins_with_what_its_connected_founders_support() {
+        let (image, own, nodes) =
+            (image(&[1, 1]), SupportedLevels::up_to(Level(26)), [Some(26), Some(24), None]);
+        assert_eq!(of_new_cluster(&NODES, &own, up(&nodes)), level(24));
+        assert_eq!(admit(&image, &NODES, &level(24), up(&nodes)), Ok(()));
+        let refused = admit(&image, &NODES, &level(26), up(&nodes)).unwrap_err().to_string();
+        assert!(refused.contains("node 2 does not support it"), "{refused}");
+    }
+
+    #[test]
+    fn a_cluster_with_a_level_needs_all_its_nodes() {
+        let mut image = image(&[1, 1]);
+        let change = LevelChange { levels: level(2), voters: vec![ReplicaId(1), ReplicaId(2)] };
+        image.apply(MetadataCommand::SetLevels(change)).unwrap();
+        let refused = admit(&image, &NODES[..2], &level(24), up(&[Some(26), None])).unwrap_err().to_string();
+        assert!(refused.contains("node 2 is down"), "{refused}");
     }
 
     /// The founding record names the first disks for ever. If it were asked again, a replaced disk would

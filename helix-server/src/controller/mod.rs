@@ -22,8 +22,7 @@ pub(crate) mod internal_topics;
 pub(crate) mod later_commands;
 pub(crate) mod levels;
 pub mod machine;
-mod temporary_reassignments;
-
+pub(crate) mod migration;
 pub mod moves;
 mod node_settings;
 pub mod node_states;
@@ -41,5 +40,6 @@ mod scaling_tests;
 mod stored_image;
 pub(crate) mod takeover_rules;
 pub mod takeovers;
+mod temporary_reassignments;
 pub mod topics;
 pub(crate) mod voters;

@@ -61,8 +61,6 @@ pub(super) struct Engine {
     pub(super) moves_due: Arc<Notify>,
     /// Notified while a shard needs the metadata's vote.
     pub(super) votes_due: Arc<Notify>,
-    /// Whether the shards have been sent metadata that is newer than this process.
-    pub(super) is_current: watch::Receiver<bool>,
     pub(super) shards: Vec<Task<()>>,
     pub(super) reconciler: Task<()>,
     /// One for each log directory.
@@ -198,7 +196,6 @@ pub(super) fn start(
         log_jobs: jobs.start(parts, Owner { node: me.node, replica: me.replica, cluster: founded.cluster }),
         repairs,
         metadata_applied,
-        is_current,
         followed,
         throttle,
         moves_due,

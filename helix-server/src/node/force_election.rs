@@ -16,6 +16,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC};
 use crate::controller::levels;
+use crate::controller::migration;
 use crate::controller::takeover_rules::Standing;
 use crate::coordinator::schema_registry::note_possible_loss;
 use crate::ids::NodeId;
@@ -53,6 +54,7 @@ impl Recovery {
         let member = self.member.get().and_then(|(me, services)| Some((*me, services.upgrade()?)));
         let (me, services) = member.ok_or("the node doesn't know its groups yet: see /health/ready")?;
         let (broker, image) = (&*services.broker, services.broker.image());
+        migration::check_recoverable(&image, broker.parts.config.started())?;
         let selected =
             select(&image, &request.groups).map_err(|unknown| match image.broker_of_replica(me) {
                 Some(_) => unknown,

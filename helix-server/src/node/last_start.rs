@@ -16,6 +16,7 @@ use crate::config::agreement::{Declared, login_guard};
 use crate::config::listeners::SecurityProtocol;
 use crate::config::{ServerConfig, kept, lost_guards, peer_port};
 use crate::controller::image::ClusterImage;
+use crate::controller::migration;
 use crate::durable::layout::STATE_FILE;
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::shard::stopped_dir;
@@ -41,6 +42,9 @@ pub(super) async fn recall(parts: &Parts, storage: Storage) -> Result<Storage, N
     };
     warnings(&declared).for_each(|warning| warn!("{warning}"));
     parts.live.declare(declared);
+    if migration::is_needed(&image, config) {
+        parts.unmigrated_level.get_or_init(|| image.levels().helix());
+    }
     Ok(storage)
 }
 
@@ -56,6 +60,10 @@ pub fn check_last_start(config: &ServerConfig) -> Result<Vec<String>, NodeError>
         }
     };
     check_guards(config, &image)?;
+    if migration::is_needed(&image, config) && !migration::is_allowed(config) {
+        let refusal = migration::refusal(&image, &config.broker, config.levels.lowest_served());
+        return Err(NodeError::NeedsMigration(refusal));
+    }
     let node = config.node_id;
     let Some(earlier) = image.settings_of(node) else { return Ok(Vec::new()) };
     Ok(warnings(&Declared::after(config, earlier, |name| image.is_altered(node, name))).collect())

@@ -7,6 +7,7 @@ mod arbitration;
 mod broker_parts;
 mod can_stop;
 mod catching_up;
+mod closed_start;
 mod cluster_reconciler;
 mod cluster_recovery;
 mod cut_links;
@@ -58,7 +59,7 @@ mod upkeep;
 mod wal_opener;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -75,6 +76,7 @@ use crate::config::{ServerConfig, WriteDurability};
 use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
+use crate::controller::migration;
 use crate::durable::removed;
 use crate::durable::vote_writer::VoteWriter;
 use crate::env::{Env, Job, PeerListener, Task};
@@ -90,6 +92,7 @@ use crate::shard::Shards;
 use crate::shard::mailbox::Mailboxes;
 use crate::watch;
 use can_stop::CanStop;
+use closed_start::ClosedStart;
 use cluster_recovery::ClusterRecovery;
 use disk::DiskWatch;
 use engine::Engine;
@@ -229,6 +232,7 @@ fn new_parts(env: Env, config: Arc<ServerConfig>, shards: Shards) -> Parts {
         has_left: watch::Sender::new(false),
         saved_logs: watch::Sender::new(BTreeSet::new()),
         obstacle: watch::Sender::new(None),
+        unmigrated_level: OnceLock::new(),
         foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
         leaders: Arc::default(),
         partitions: Arc::default(),
@@ -261,7 +265,7 @@ struct Doors<'a> {
 enum Phase {
     /// Looks for the other nodes of its cluster.
     Joining,
-    /// Opens its replicas and registers.
+    /// Registers, and opens its replicas once the feature level allows that.
     Registering,
     /// Serves clients.
     Serving,
@@ -489,13 +493,7 @@ async fn serve(
         tokio::select! {
             biased;
             _ = has_left.wait_for(|has_left| *has_left) => return Err(NodeError::Removed(engine.me.node)),
-            registered = async {
-                replacing_disk::wait(parts, &engine, &services.broker).await;
-                let advice = replacing_disk::advice(parts, &engine, &services.broker);
-                registration.register(parts, &engine, advice.as_deref()).await?;
-                registration.note_start(&services.broker).await;
-                Ok::<_, NodeError>(())
-            } => registered?,
+            opened = open(parts, &engine, &services.broker, &registration) => opened?,
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }
@@ -548,6 +546,27 @@ async fn serve(
     let outcome = outcome.and(shut_down(parts, engine, &votes).await);
     drop(locks);
     outcome
+}
+
+/// Registers the node, and waits until it may serve.
+async fn open(
+    parts: &Parts,
+    engine: &Engine,
+    broker: &Broker,
+    registration: &Registration,
+) -> Result<(), NodeError> {
+    replacing_disk::wait(parts, engine, broker).await;
+    let advice = match parts.unmigrated_level.get() {
+        Some(stored) => {
+            Some(migration::advice_without_majority(*stored, parts.config.levels.lowest_served()))
+        }
+        None => replacing_disk::advice(parts, engine, broker),
+    };
+    registration.register(parts, engine, advice.as_deref()).await?;
+    ClosedStart { parts, engine, founded: &broker.parts.founded }.wait().await?;
+    registration.finish(parts, engine).await?;
+    registration.note_start(broker).await;
+    Ok(())
 }
 
 /// Makes the node unready, and lets its essential jobs return.

@@ -1,7 +1,7 @@
 //! State that all parts of a node share, and the errors that end a node.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
@@ -24,6 +24,7 @@ use crate::durable::state_file::WriteStateError;
 use crate::env::Env;
 use crate::ids::GroupId;
 use crate::ids::NodeId;
+use crate::levels::Level;
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
 use crate::ops::readiness::ReadyClock;
@@ -64,6 +65,9 @@ pub enum NodeError {
     /// The node would be more open than at its last start, because a line is missing.
     #[error("{0}")]
     WouldOpen(String),
+    /// The cluster's feature level is too low, and the operator has not allowed a migration.
+    #[error("{0}")]
+    NeedsMigration(String),
     /// The cluster refused this node.
     #[error("the cluster refused this node: {0}")]
     Refused(crate::controller::commands::CommandError),
@@ -73,6 +77,12 @@ pub enum NodeError {
     /// Something failed while running.
     #[error("stopped: {0}")]
     Fatal(String),
+}
+
+impl NodeError {
+    pub(super) fn metadata_ended() -> Self {
+        Self::Fatal("the metadata is no longer followed".to_owned())
+    }
 }
 
 /// State that all parts of the node share.
@@ -90,6 +100,8 @@ pub(super) struct Parts {
     pub(super) saved_logs: watch::Sender<BTreeSet<GroupId>>,
     /// What keeps the node from joining or registering.
     pub(super) obstacle: watch::Sender<Option<String>>,
+    /// The feature level that the disk had at the start, if it needs a migration.
+    pub(super) unmigrated_level: OnceLock<Level>,
     pub(super) foreign_peers: Arc<ForeignPeers>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) leaders: Arc<LeaderTable>,

@@ -219,6 +219,9 @@ pub(crate) async fn run(
     stored: Vec<(GroupId, bool)>,
 ) {
     let mut present = reconciler.initial(&stored);
+    if reconciler.follow_while_closed(&mut applied, &mut present).await.is_err() {
+        return;
+    }
     let (mut next_deletion, mut checkpoint) = (Instant::now(), None);
     let mut saved_logs = reconciler.saved_logs.subscribe();
     loop {
@@ -302,6 +305,35 @@ impl Reconciler {
             to_delete: Vec::new(),
             at_registration: None,
             checkpoint_due: None,
+        }
+    }
+
+    /// Follows only the nodes, until the image has a level at which this node serves. The data of all
+    /// partitions stays as the earlier release has left it.
+    async fn follow_while_closed(
+        &self,
+        applied: &mut watch::Receiver<Index>,
+        present: &mut Present,
+    ) -> Result<(), watch::SendersGone> {
+        let mut before = Arc::clone(&present.compared);
+        loop {
+            let index = applied.get_and_update();
+            let image = self.image.load_full();
+            if self.config.started().levels.serves(image.levels().helix()) {
+                return Ok(());
+            }
+            self.follow_nodes(&image, &before);
+            self.apply_broker_configs(&image, present);
+            // `present` has compared no image, so it can't tell what the next one changes.
+            present.configured_nodes = None;
+            let reassign = Vec::from_iter(self.compare_metadata_group(&image, &before, present));
+            self.apply(Difference { reassign, ..Difference::default() }, present);
+            if planted("closed-partition-is-deleted") {
+                present.take_deleted(&image).into_iter().for_each(|group| self.shards.delete_group(group));
+            }
+            before = Arc::clone(&image);
+            self.followed.send_replace((index, image));
+            applied.changed().await?;
         }
     }
 
@@ -424,13 +456,7 @@ impl Reconciler {
     /// Finds the changes since the last image.
     fn compare(&self, image: &Arc<ClusterImage>, present: &mut Present) -> Difference {
         let mut difference = Difference::default();
-        let target_replicas = metadata_replicas(&self.founded, image);
-        let disks = |image: &ClusterImage| image.brokers().map(|broker| broker.replica).collect::<Vec<_>>();
-        if present.created.get(&METADATA_GROUP).is_some_and(|requested| requested.replicas != target_replicas)
-            || disks(image) != disks(&present.compared)
-        {
-            difference.reassign.push((METADATA_GROUP, target_replicas));
-        }
+        difference.reassign.extend(self.compare_metadata_group(image, &present.compared, present));
         let changes = image.topics_changed_since(&present.compared);
         // This comes first, so that new target replicas of the same group follow it.
         for group in image.takeovers().since(present.compared.takeovers()) {
@@ -457,6 +483,22 @@ impl Reconciler {
         }
         difference.delete = present.take_deleted(image);
         difference
+    }
+
+    /// The target replicas of the metadata group, if they or the disks of its learners have changed.
+    fn compare_metadata_group(
+        &self,
+        image: &ClusterImage,
+        before: &ClusterImage,
+        present: &Present,
+    ) -> Option<(GroupId, Vec<ReplicaId>)> {
+        let target_replicas = metadata_replicas(&self.founded, image);
+        let disks = |image: &ClusterImage| image.brokers().map(|broker| broker.replica).collect::<Vec<_>>();
+        let has_other_voters = present
+            .created
+            .get(&METADATA_GROUP)
+            .is_some_and(|requested| requested.replicas != target_replicas);
+        (has_other_voters || disks(image) != disks(before)).then_some((METADATA_GROUP, target_replicas))
     }
 
     fn compare_topic(&self, topic: &Arc<TopicImage>, present: &mut Present, difference: &mut Difference) {

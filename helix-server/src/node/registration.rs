@@ -85,9 +85,8 @@ impl Registration {
         }
     }
 
-    /// Registers the node, and retries until the cluster accepts it. Then waits until the shards know the
-    /// metadata up to that point: a replica that has missed a takeover must not get records from clients.
-    /// The log and the readiness show `advice` once an attempt has failed.
+    /// Registers the node, and retries until its own metadata shows that. The log and the readiness show
+    /// `advice` once an attempt has failed.
     ///
     /// # Errors
     /// If the cluster refuses the node.
@@ -97,24 +96,35 @@ impl Registration {
         engine: &Engine,
         advice: Option<&str>,
     ) -> Result<(), NodeError> {
-        let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
-        let mut is_current = engine.is_current.clone();
+        let mut followed = engine.followed.clone();
+        let is_registered = |(_, image): &(Index, Arc<ClusterImage>)| {
+            image
+                .broker_of_replica(self.known.disk)
+                .is_some_and(|it| it.incarnation == self.known.incarnation)
+        };
         loop {
             self.submit_until_accepted(parts, advice).await?;
             parts.obstacle.send_replace(None);
             // A forced recovery can lose the entry before it has reached this node.
-            if let Ok(current) = timeout(ARRIVAL_TIMEOUT, is_current.wait_for(|is_current| *is_current)).await
-            {
-                current.map_err(ended)?;
-                break;
+            if let Ok(arrived) = timeout(ARRIVAL_TIMEOUT, followed.wait_for(is_registered)).await {
+                return arrived.map(drop).map_err(|_| NodeError::metadata_ended());
             }
         }
+    }
+
+    /// Adds what the cluster lacks about a node that may open. Then waits until the shards know the metadata up
+    /// to that point: a replica that has missed a takeover must not get records from clients.
+    ///
+    /// # Errors
+    /// If the node is ending.
+    pub(super) async fn finish(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
         parts.saved_logs.send_replace(save_unknown_logs(parts, self.last_stored).await);
         while let Some(command) = self.missing(&parts.image.load_full()) {
             self.add(command).await;
         }
         let index = engine.metadata_applied.get();
-        engine.followed.clone().wait_for(|(followed, _)| *followed >= index).await.map(drop).map_err(ended)
+        let followed = engine.followed.clone().wait_for(|(followed, _)| *followed >= index).await;
+        followed.map(drop).map_err(|_| NodeError::metadata_ended())
     }
 
     /// Adds this process to the node's starts, once it is registered.
@@ -205,8 +215,8 @@ impl Registration {
         }
     }
 
-    /// Registers again once the cluster has been raised to a level at which it stores more about its nodes,
-    /// and once a value that the node has kept is altered.
+    /// Inherits settings once the other nodes have registered theirs, and registers again once a value that the
+    /// node has kept is altered.
     pub(super) async fn complete(
         self,
         image: Arc<arc_swap::ArcSwap<ClusterImage>>,

@@ -26,7 +26,7 @@ impl ShardContext {
         match &command {
             Command::Earlier(MetadataCommand::SetLevels(change)) => {
                 let supported_by = |node| self.cluster.supported_by(node);
-                levels::check(image, &levels::nodes(&self.founded, image), &change.levels, supported_by)?;
+                levels::admit(image, &levels::nodes(&self.founded, image), &change.levels, supported_by)?;
             }
             Command::Earlier(MetadataCommand::RegisterBroker(new)) => {
                 let (name, protocol) = Default::default();

@@ -535,9 +535,7 @@ impl Faults {
     }
 
     fn lose_disk(&mut self, world: &mut World, place: Place) {
-        // The cluster refuses disks that it has replaced at the first level.
-        let may_return = world.level() >= Level::SECOND;
-        world.lose_disk(place, may_return);
+        world.lose_disk(place, true);
         self.lost_disk = Some(place);
         self.damaged.remove(&place);
         self.call_operator();

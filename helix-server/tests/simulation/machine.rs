@@ -591,6 +591,13 @@ impl Machine {
         readiness.is_some_and(|check| check().warnings.iter().any(|it| it.contains(text)))
     }
 
+    /// Whether it is not ready for a reason with this text.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn waits_for(&self, text: &str) -> bool {
+        let readiness = self.hardware.readiness.lock().as_ref().and_then(Weak::upgrade);
+        readiness.is_some_and(|check| check().reasons.iter().any(|it| it.contains(text)))
+    }
+
     /// It outlasts restarts.
     pub(crate) fn set_sickness(&mut self, sickness: Option<Sickness>) {
         let is = |one| sickness == Some(one);
@@ -677,6 +684,12 @@ impl Machine {
     /// Installs the release with this newest feature level. The next start runs it.
     pub(crate) fn install(&mut self, newest: Level) {
         self.config.levels = SupportedLevels::up_to(newest);
+    }
+
+    /// From its next start on, the node may migrate data of an earlier level.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn allow_migration(&mut self) {
+        self.config.broker.levels_migrate_to = Level::LOWEST_SERVED.0.into();
     }
 
     /// From its next start on, the node is configured as the manual says for a cluster that has grown.

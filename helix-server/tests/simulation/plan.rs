@@ -214,22 +214,16 @@ impl Plan {
             true => Shrinking::new(seed),
             false => Shrinking::None,
         };
-        // A schedule's earlier release has the features that it uses.
-        let least = if shrinking == Shrinking::None { Level::FIRST } else { Level::ISR_SHRINKING };
-        let releases = releases.map(|it| not_older_than(least, it));
-        let has_transactions =
-            releases.iter().flat_map(|it| &it.1).all(|level| *level >= Level::TRANSACTIONS);
         let has_few = is_long && shrinking != Shrinking::Main;
         let changes_nodes = matches!(focus, Fault::Join | Fault::Drain | Fault::Death);
         let is_swarm = SWARM_SEEDS.contains(&seed);
         let acls = (is_swarm || (releases.is_none() && !changes_nodes)) && random.random_bool(0.25);
-        let releases = releases.map(|it| if acls { not_older_than(Level::MOVES, it) } else { it });
         // The simulated nodes have no TLS, and a cluster with ACLs refuses new nodes without it.
         let has_spares = (is_swarm || nodes == 3) && !acls && (changes_nodes || random.random_bool(0.8));
         Self {
             spares: if has_spares { random.random_range(1..=2) } else { 0 },
             moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
-            transactors: if has_transactions { transactors(seed, tears_transactions) } else { Vec::new() },
+            transactors: transactors(seed, tears_transactions),
             first_mixed_group: usize::from(seed % 7 < 2),
             sickness: (seed % 9 == 4)
                 .then(|| ((seed / 72 % 3) as Place, Sickness::ALL[(seed / 9 % 8) as usize])),
@@ -330,13 +324,9 @@ fn transactors(seed: u64, are_needed: bool) -> Vec<bool> {
 
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let raise_after_ms = random.random_range(0..10_000);
-    let earlier = if raise_after_ms % 3 == 0 { Level::MOVES } else { Level::FIRST };
+    let earlier = if raise_after_ms % 3 == 0 { Level(Level::NEWEST.0 - 1) } else { Level::LOWEST_SERVED };
     let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::NEWEST });
     (raise_after_ms, newest.collect())
-}
-
-fn not_older_than(least: Level, (raise_after_ms, newest): (u64, Vec<Level>)) -> (u64, Vec<Level>) {
-    (raise_after_ms, newest.into_iter().map(|level| level.max(least)).collect())
 }
 
 fn habits(random: &mut SmallRng) -> Habits {

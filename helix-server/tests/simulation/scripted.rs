@@ -12,6 +12,7 @@ mod log_dirs;
 mod lost_nodes;
 mod many_topics;
 mod metadata;
+mod migration;
 mod missing_data;
 mod missing_lines;
 mod moves;

@@ -14,7 +14,7 @@ use self::execution::Execution;
 use super::force_election;
 use crate::api::{Services, lock_outs};
 use crate::broker::Broker;
-use crate::controller::levels;
+use crate::controller::{levels, migration};
 use crate::ids::NodeId;
 use crate::monitor::bug_report;
 use crate::ops::http::ClusterHandler;
@@ -84,6 +84,8 @@ impl ClusterRecovery {
     }
 
     async fn execute(&self, services: &Services, id: u64) -> Result<Progress, String> {
+        // The plan may have been made before the node knew its topics.
+        migration::check_recoverable(&services.broker.image(), services.broker.parts.config.started())?;
         let mut shown = self.shown.lock().await;
         let place = shown.iter().position(|it| it.plan_id == id);
         let place = place.ok_or("the node has restarted, or has made newer plans: run the command again")?;
@@ -95,6 +97,7 @@ impl ClusterRecovery {
 }
 
 async fn make_plan(broker: &Broker, lost: &BTreeSet<NodeId>) -> Result<Plan, String> {
+    migration::check_recoverable(&broker.image(), broker.parts.config.started())?;
     check_known(broker, lost)?;
     check_accepted(broker)?;
     history::await_store(broker).await;

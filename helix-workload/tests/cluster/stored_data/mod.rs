@@ -5,9 +5,6 @@
 //! version. To create archives for a new version, set `HELIX_KEEP_STORED=VERSION`: the test of the current
 //! version then saves the data that it has written. `HELIX_SERVER_BIN` selects the `helix-server` that writes
 //! it.
-//!
-//! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept all records.
-//! `HELIX_KEEP_TABLE=VERSION` makes the test of these write one instead.
 
 mod assigned;
 mod attached;
@@ -15,6 +12,7 @@ mod contents;
 mod demoted;
 mod gapped;
 mod ledger;
+mod migration;
 mod mirrored;
 mod moved;
 mod ranged;
@@ -30,11 +28,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use helix_workload::cluster::{Cluster, DEADLINE};
-use helix_workload::metrics::Samples;
 use helix_workload::progress::line;
 use helix_workload::wait;
 
-use crate::support::{OrPanic, await_newest_level, prepare_cluster, start_cluster};
+use crate::support::{OrPanic, await_newest_level, prepare_cluster};
 
 /// Small segments, so that little data fills several, and no expiry, because archives can be old.
 const SETTINGS: [(&str, &str); 4] = [
@@ -64,13 +61,16 @@ fn data_of_every_earlier_version_can_be_opened() {
 
 fn open(stored: &str) {
     let name = format!("{stored}.tar.gz");
-    let archive = archives().join(&name);
     let version = stored.split('-').next().and_then(|version| version.parse().ok()).unwrap_or(0);
     let nodes = stored.split('-').nth(1).and_then(|nodes| nodes.parse().ok());
     let nodes = nodes.unwrap_or_else(|| panic!("{name} is not named VERSION-NODES.tar.gz"));
     let mut cluster = prepare(&format!("stored-{stored}"), nodes);
-    run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
-    cluster.start_all().or_panic();
+    unpack(&name, &cluster);
+    if version < migration::LOWEST_SERVED {
+        migration::migrate(&mut cluster);
+    } else {
+        cluster.start_all().or_panic();
+    }
     line(&format!("opened {name}"));
     raise_to_newest_level(&cluster);
     contents::check(&cluster, 1);
@@ -189,36 +189,6 @@ fn data_of_this_version_can_be_opened() {
     }
 }
 
-#[test]
-fn tables_of_earlier_releases_are_compacted_only_once_the_level_is_raised() {
-    if let Ok(version) = std::env::var("HELIX_KEEP_TABLE") {
-        let mut cluster = start_cluster("stored-table", 3, &SETTINGS);
-        contents::write_table(&cluster);
-        end(&mut cluster);
-        return keep(&cluster, &archives().join(format!("tables/{version}.tar.gz")));
-    }
-    for version in [1, 4] {
-        let mut cluster = prepare(&format!("stored-table-{version}"), 3);
-        let archive = archives().join(format!("tables/{version}.tar.gz"));
-        run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
-        cluster.start_all().or_panic();
-        let found = contents::table(&cluster).restore(&cluster.bootstrap(), || 0).or_panic();
-        assert_eq!(found.records, contents::TABLE_UPDATES);
-        let samples = Samples::fetch(&cluster.http_address(1)).or_panic();
-        let state = r#"helix_compaction_state{topic="table",partition="0",state="level_too_low"}"#;
-        assert_eq!(samples.value(state), Some(1.0));
-        end(&mut cluster);
-
-        for id in cluster.ids() {
-            cluster.set_settings(id, vec![("helix.levels.raise.after.ms".into(), "0".into())]);
-        }
-        cluster.start_all().or_panic();
-        contents::update_table(&cluster);
-        let logs: String = cluster.ids().into_iter().map(|id| cluster.log(id)).collect();
-        assert!(logs.contains("lose their old values"), "{logs}");
-    }
-}
-
 fn prepare(name: &str, nodes: u32) -> Cluster {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name).join(tiered::FOLDER);
     let url = format!("file://{}", folder.display());
@@ -230,6 +200,10 @@ fn prepare(name: &str, nodes: u32) -> Cluster {
     let cluster = prepare_cluster(name, nodes, &[&SETTINGS[..], &more].concat());
     fs::create_dir(folder).or_panic();
     cluster
+}
+
+fn unpack(name: &str, cluster: &Cluster) {
+    run(Command::new("tar").arg("-xzf").arg(archives().join(name)).arg("-C").arg(cluster.directory()));
 }
 
 fn write_and_open_again(cluster: &mut Cluster) {

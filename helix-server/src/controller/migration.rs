@@ -1,0 +1,161 @@
+//! Decides what a migration from an earlier feature level does, and explains it. Pure.
+//!
+//! A migration rewrites no record. It is one `SetLevels` command, so a crash leaves either level.
+
+use std::fmt::Write;
+
+use super::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
+use super::image::{ClusterImage, TopicImage};
+use super::{internal_topics, levels};
+use crate::config::topic::TopicConfig;
+use crate::config::{BrokerConfig, ServerConfig};
+use crate::levels::Level;
+use crate::security::acl::{Acl, Permission};
+use crate::security::host;
+
+/// The property with which the operator allows a migration.
+pub(crate) const CONSENT: &str = "helix.levels.migrate.to";
+/// The topic configuration that keeps compaction from beginning.
+pub(crate) const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+/// A message names this many topics or ACLs.
+const MAX_NAMED: usize = 20;
+
+/// Whether the cluster has stored something at a level at which this node doesn't serve.
+pub(crate) fn is_needed(image: &ClusterImage, config: &ServerConfig) -> bool {
+    !config.levels.serves(image.levels().helix()) && !levels::is_unused(image)
+}
+
+/// Whether the operator has named the level. A consent for another level doesn't count.
+pub(crate) fn is_allowed(config: &ServerConfig) -> bool {
+    config.broker.levels_migrate_to == i64::from(config.levels.lowest_served().0)
+}
+
+/// The topics that would lose their old values: below level 6, `cleanup.policy=compact` has kept all records.
+pub(crate) fn topics_at_risk<'a>(image: &'a ClusterImage, broker: &BrokerConfig) -> Vec<&'a TopicImage> {
+    if image.levels().helix() >= Level::COMPACTION {
+        return Vec::new();
+    }
+    let is_at_risk = |topic: &&TopicImage| {
+        let config = TopicConfig::resolve(&topic.configs, broker);
+        !internal_topics::is_internal(topic) && config.compacts && config.compaction.min_lag_ms < i64::MAX
+    };
+    image.topics().map(|topic| &**topic).filter(is_at_risk).collect()
+}
+
+/// The command that keeps all records of a compacted topic, until the operator undoes it.
+pub(crate) fn postpone_compaction(topic: &TopicImage) -> MetadataCommand {
+    let forever = ConfigOperation::Set(i64::MAX.to_string());
+    MetadataCommand::AlterConfigs(ConfigChange {
+        subject: ConfigSubject::Topic(topic.topic_id),
+        replace: false,
+        values: [(COMPACTION_LAG.to_owned(), forever)].into(),
+    })
+}
+
+/// The Deny ACLs for ranges of hosts, which have no effect below level 18.
+fn waiting_denials(image: &ClusterImage) -> Vec<&Acl> {
+    let is_waiting = |acl: &&Acl| acl.permission == Permission::Deny && host::range(&acl.host).is_some();
+    image.access().acls.iter().filter(is_waiting).collect()
+}
+
+/// Why a node without the operator's consent doesn't serve, both ways on, and what a migration would change.
+pub(crate) fn refusal(image: &ClusterImage, broker: &BrokerConfig, to: Level) -> String {
+    let mut text = format!(
+        "the data has feature level {}, but this release serves only from level {to} on. The earlier release can \
+         still use this data directory. There are two ways on, and neither can be undone:\n  \
+         - Upgrade one node at a time to 0.4.0, and run `helix-server cluster raise-level` with that release.\n  \
+         - Or stop all nodes, copy their data directories, and start all of them with {CONSENT}={to}.",
+        image.levels().helix()
+    );
+    let topics = topics_at_risk(image, broker);
+    if !topics.is_empty() {
+        let names = name_some(&topics, |topic| topic.name.clone());
+        let _cannot_fail = write!(
+            text,
+            "\nThese topics have kept their old values despite cleanup.policy=compact: {names}. The first way \
+             compacts them. The second gives them the largest {COMPACTION_LAG}."
+        );
+    }
+    let denials = waiting_denials(image);
+    if !denials.is_empty() {
+        let names =
+            name_some(&denials, |acl| format!("{:?} from {} on {:?}", acl.principal, acl.host, acl.name));
+        let _cannot_fail = write!(text, "\nThese Deny ACLs for ranges of hosts then take effect: {names}.");
+    }
+    text
+}
+
+/// What the operator can do if a node with data of an earlier level can't register.
+pub(crate) fn advice_without_majority(stored: Level, to: Level) -> String {
+    format!(
+        "the data directory has feature level {stored}, and no majority of the nodes runs this release. To migrate, \
+         stop all nodes, and start all of them with {CONSENT}={to}. If most disks are lost, recover with the \
+         earlier release first"
+    )
+}
+
+/// Checks that a recovery can see the partitions of this node. It would take closed ones for lost.
+///
+/// # Errors
+/// If they wait for a migration.
+pub(crate) fn check_recoverable(image: &ClusterImage, config: &ServerConfig) -> Result<(), String> {
+    if !is_needed(image, config) {
+        return Ok(());
+    }
+    Err(format!(
+        "this node has opened no partition, because its metadata has feature level {}: start the other nodes. If \
+         most disks are lost, recover with 0.4.0 or with the release that wrote the data, and migrate afterwards",
+        image.levels().helix()
+    ))
+}
+
+fn name_some<T>(all: &[T], name: impl Fn(&T) -> String) -> String {
+    let named = Vec::from_iter(all.iter().take(MAX_NAMED).map(name)).join(", ");
+    match all.len().saturating_sub(MAX_NAMED) {
+        0 => named,
+        more => format!("{named}, and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::access::AclChange;
+    use crate::controller::commands::LevelChange;
+    use crate::levels::HELIX_VERSION;
+    use crate::security::acl::{Operation, PatternKind, ResourceKind};
+
+    fn raise(image: &mut ClusterImage, level: u16) {
+        let levels = [(HELIX_VERSION, Level(level))].into_iter().collect();
+        image.apply(MetadataCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
+    }
+
+    fn acl(permission: Permission, host: &str) -> Acl {
+        Acl {
+            kind: ResourceKind::Topic,
+            pattern: PatternKind::Literal,
+            name: "orders".into(),
+            principal: "User:shop".into(),
+            host: host.into(),
+            operation: Operation::Read,
+            permission,
+        }
+    }
+
+    #[test]
+    fn the_refusal_names_only_the_denials_that_begin_to_take_effect() {
+        let mut image = ClusterImage::empty();
+        raise(&mut image, 15);
+        let added = vec![
+            acl(Permission::Deny, "192.0.2.0/24"),
+            acl(Permission::Deny, "192.0.2.7"),
+            acl(Permission::Allow, "198.51.100.0/24"),
+        ];
+        image.apply(MetadataCommand::AlterAcls(AclChange { removed: Vec::new(), added })).unwrap();
+        let text = |image: &ClusterImage| refusal(image, &BrokerConfig::default(), Level(24));
+        let ending = r#"then take effect: "User:shop" from 192.0.2.0/24 on "orders"."#;
+        assert!(text(&image).ends_with(ending), "{}", text(&image));
+        raise(&mut image, 18);
+        assert!(!text(&image).contains("Deny"), "{}", text(&image));
+    }
+}
