@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{StrBytes, encode_request_header_into_buffer};
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -20,7 +20,6 @@ use super::error::ClientError;
 use super::settings::{Login, Settings};
 use super::{login, tls};
 use crate::config::HostPort;
-use crate::security::http_connection::Stream;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 use crate::wire::{CLIENT_ID, share_request};
 
@@ -36,6 +35,9 @@ const TRUSTED_BYTES: usize = 8 << 20;
 const HEADER_BYTES: usize = 32;
 /// In the error for a request that the cluster is too old for.
 pub(crate) const UNSUPPORTED: &str = "does not support this";
+
+trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// A connection to a broker.
 pub(crate) struct Connection {
@@ -221,7 +223,7 @@ impl Connection {
     }
 }
 
-pub(super) async fn connect(address: &HostPort, settings: &Settings) -> Result<Box<dyn Stream>, ClientError> {
+async fn connect(address: &HostPort, settings: &Settings) -> Result<Box<dyn Stream>, ClientError> {
     let failed = |reason: String| ClientError::Connect { address: address.to_string(), reason };
     let stream = TcpStream::connect((address.host.as_str(), address.port)).await.map_err(|error| {
         failed(match error.kind() {

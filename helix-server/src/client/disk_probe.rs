@@ -5,18 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use hyper::Request;
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use rustls::ClientConfig;
 use tokio::time::timeout;
 
-use super::connection::{Connection, connect};
+use super::connection::Connection;
 use super::settings::Settings;
 use crate::config::HostPort;
 use crate::ops::recovery_plan::{DISK_PATH, DISK_TAG, Port, PortKind};
-use crate::security::http_connection::{Limits, send_once, text_body};
-use crate::security::tls;
+use crate::security::http_transport::{self, Limits};
 use crate::security::truststore::Truststore;
 
 /// The attempt in the wrong protocol may get no response, and must end before the command gives up.
@@ -27,9 +25,9 @@ const HTTP_LIMITS: Limits =
 pub(crate) async fn is_served(port: &Port, cluster_id: &str, given: Option<&Settings>) -> bool {
     match port.kind {
         PortKind::Kafka => has_kafka(port, None, cluster_id, given).await,
-        PortKind::KafkaWithTls => has_kafka(port, trusting_all(), cluster_id, given).await,
+        PortKind::KafkaWithTls => has_kafka(port, Some(trusting_all().into()), cluster_id, given).await,
         PortKind::Http => {
-            let digests = join_all([None, trusting_all()].map(|tls| digest_over_http(port, tls))).await;
+            let digests = join_all(["http", "https"].map(|scheme| digest_over_http(port, scheme))).await;
             digests.into_iter().flatten().any(|it| it == port.disk_digest.as_bytes())
         }
     }
@@ -76,22 +74,16 @@ async fn cluster_at(port: &Port, settings: &Settings) -> Option<String> {
     Some(open(port, settings).await?.call(&request, 4..=9).await.ok()?.cluster_id?.to_string())
 }
 
-async fn digest_over_http(port: &Port, tls: Option<Arc<ClientConfig>>) -> Option<Bytes> {
-    let address = HostPort::new(&port.host, port.port);
-    let request = Request::get(format!("http://{address}{DISK_PATH}")).body(text_body(String::new())).ok()?;
-    let exchange = async {
-        let stream = connect(&address, &Settings { bootstrap: Vec::new(), tls, login: None }).await.ok()?;
-        send_once(stream, request, HTTP_LIMITS).await.ok()
-    };
-    Some(timeout(HTTP_LIMITS.patience, exchange).await.ok()??.into_body())
+async fn digest_over_http(port: &Port, scheme: &str) -> Option<Bytes> {
+    let url = format!("{scheme}://{}{DISK_PATH}", HostPort::new(&port.host, port.port));
+    let client = http_transport::builder(&[]).tls_backend_preconfigured(trusting_all()).build().ok()?;
+    let exchange = http_transport::send(&client, client.get(url).build().ok()?, HTTP_LIMITS);
+    Some(timeout(HTTP_LIMITS.patience, exchange).await.ok()?.ok()?.into_body())
 }
 
 /// The probe sends no secret, and a forged response can only stop a recovery.
-fn trusting_all() -> Option<Arc<ClientConfig>> {
-    let builder =
-        ClientConfig::builder_with_provider(tls::provider(&[])).with_safe_default_protocol_versions();
-    let verifier = Truststore::for_any_server();
-    Some(Arc::new(builder.ok()?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()))
+fn trusting_all() -> ClientConfig {
+    http_transport::tls_config(Truststore::for_any_server())
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::error::ClientError;
 use super::settings::Properties;
 use crate::secrets;
 use crate::security::stores::StorePasswords;
-use crate::security::truststore::Truststore;
+use crate::security::truststore::{Truststore, system_authorities};
 use crate::security::{certificate_advice, pem, tls};
 
 /// The configuration of encrypted connections and the authorities that the properties name, if TLS is needed.
@@ -111,8 +111,7 @@ impl Store {
 
 /// These authorities, or else those of this machine.
 fn truststore(authorities: Option<Vec<CertificateDer<'static>>>) -> Result<Truststore, ClientError> {
-    let store =
-        Truststore::of_readable(authorities.unwrap_or_else(crate::security::http_client::system_authorities));
+    let store = Truststore::of_readable(authorities.unwrap_or_else(system_authorities));
     if store.is_empty() {
         let text =
             "there is no authority to trust: set ssl.truststore.location to a truststore or a PEM file";

@@ -3,20 +3,20 @@
 use std::fmt;
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
-use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Response;
 use hyper::ext::ReasonPhrase;
-use hyper::{Request, Response, StatusCode, Version, header};
+use reqwest::{ClientBuilder, StatusCode, Version, header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::admin_socket::{self, ADMIN_SOCKET};
 use crate::config::HostPort;
-use crate::security::http_connection::{HttpError, Limits, Stream, send_once, text_body};
+use crate::security::http_transport::{self, HttpError, Limits};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// More time and more bytes than a node takes for any response.
@@ -64,29 +64,10 @@ pub enum RequestError {
     },
 }
 
-enum Socket {
-    Tcp(TcpStream),
-    Unix(UnixStream),
-}
-
-impl Socket {
-    /// Needs a runtime.
-    fn into_stream(self) -> io::Result<Box<dyn Stream>> {
-        Ok(match self {
-            Self::Tcp(it) => {
-                Box::new(it.set_nonblocking(true).and_then(|()| tokio::net::TcpStream::from_std(it))?)
-            }
-            Self::Unix(it) => {
-                Box::new(it.set_nonblocking(true).and_then(|()| tokio::net::UnixStream::from_std(it))?)
-            }
-        })
-    }
-}
-
 impl NodeAddress {
     /// The first address at which a node accepts connections, or else the last one.
     pub fn first_reachable(addresses: &[Self]) -> Option<&Self> {
-        addresses.iter().find(|address| address.connect().is_ok()).or(addresses.last())
+        addresses.iter().find(|address| address.is_reachable()).or(addresses.last())
     }
 
     /// What to check if the node can't be reached.
@@ -97,14 +78,14 @@ impl NodeAddress {
         }
     }
 
-    fn connect(&self) -> io::Result<Socket> {
+    fn is_reachable(&self) -> bool {
         match self {
             Self::Http(address) => {
-                let resolved = (address.host.as_str(), address.port).to_socket_addrs()?.next();
-                let resolved = resolved.ok_or(io::ErrorKind::AddrNotAvailable)?;
-                TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map(Socket::Tcp)
+                let mut resolved =
+                    (address.host.as_str(), address.port).to_socket_addrs().into_iter().flatten();
+                resolved.any(|it| TcpStream::connect_timeout(&it, CONNECT_TIMEOUT).is_ok())
             }
-            Self::DataDir(directory) => admin_socket::connect(directory).map(Socket::Unix),
+            Self::DataDir(directory) => admin_socket::connect(directory).is_ok(),
         }
     }
 
@@ -136,22 +117,33 @@ impl NodeAddress {
     }
 
     fn post(&self, path: &str, json: String) -> io::Result<Response<Bytes>> {
-        let host = match self {
-            Self::Http(address) => address.to_string(),
-            Self::DataDir(_) => "localhost".to_owned(),
+        let builder = http_transport::builder(&[]).connect_timeout(CONNECT_TIMEOUT);
+        let (builder, host, _open_directory) = match self {
+            Self::Http(address) => (builder, address.to_string(), None),
+            Self::DataDir(directory) => {
+                let (socket, open_directory) = admin_socket::short_path(directory)?;
+                (builder.unix_socket(socket), "localhost".to_owned(), open_directory)
+            }
         };
-        // By this version, nodes tell commands from browsers.
-        let request = Request::post(path).version(Version::HTTP_10).header(header::HOST, host);
-        let request = request.header(header::CONTENT_TYPE, "application/json").body(text_body(json));
-        let (request, socket) = (request.map_err(io::Error::other)?, self.connect()?);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let sent = runtime.block_on(async { send_once(socket.into_stream()?, request, LIMITS).await });
-        sent.map_err(|error| match error {
-            HttpError::Io(error) => error,
-            HttpError::TimedOut(_) => io::ErrorKind::TimedOut.into(),
+        runtime.block_on(post_json(builder, &host, path, json)).map_err(|error| match error {
+            HttpError::TimedOut => io::ErrorKind::TimedOut.into(),
             other => io::Error::other(other),
         })
     }
+}
+
+async fn post_json(
+    builder: ClientBuilder,
+    host: &str,
+    path: &str,
+    json: String,
+) -> Result<Response<Bytes>, HttpError> {
+    let client = builder.build()?;
+    // By this version, nodes tell commands from browsers.
+    let request = client.post(format!("http://{host}{path}")).version(Version::HTTP_10);
+    let request = request.header(header::HOST, host).header(header::CONTENT_TYPE, "application/json");
+    http_transport::send(&client, request.body(json).build()?, LIMITS).await
 }
 
 /// The status code, with the server's own words if they are not the standard ones.
@@ -178,6 +170,23 @@ mod tests {
         assert_eq!(NodeAddress::first_reachable(&addresses), Some(&addresses[1]), "none is running");
         let _running = admin_socket::listen(directory.path()).unwrap();
         assert_eq!(NodeAddress::first_reachable(&addresses), Some(&addresses[0]));
+    }
+
+    #[test]
+    fn a_data_directory_may_have_a_long_path() {
+        use std::io::{Read, Write};
+
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("d".repeat(120));
+        std::fs::create_dir(&directory).unwrap();
+        let (listener, _file) = admin_socket::listen(&directory).unwrap();
+        listener.set_nonblocking(false).unwrap();
+        std::thread::spawn(move || {
+            let mut socket = listener.accept().unwrap().0;
+            assert!(socket.read(&mut [0; 1000]).unwrap() > 0);
+            socket.write_all(b"HTTP/1.0 200 OK\r\n\r\n8").unwrap();
+        });
+        assert_eq!(NodeAddress::DataDir(directory).request::<u8>("/admin/a", &7).unwrap(), 8);
     }
 
     #[tokio::test]

@@ -42,7 +42,7 @@ fn identity(path: &Path) -> io::Result<(u64, u64)> {
 
 /// A path of the socket that is short enough. It may lead through the opened directory, which must stay open
 /// while the path is used.
-fn short_path(data_dir: &Path) -> io::Result<(PathBuf, Option<File>)> {
+pub(super) fn short_path(data_dir: &Path) -> io::Result<(PathBuf, Option<File>)> {
     let path = data_dir.join(ADMIN_SOCKET);
     if path.as_os_str().len() <= MAX_PATH_BYTES {
         return Ok((path, None));

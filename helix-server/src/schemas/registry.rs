@@ -27,7 +27,7 @@ use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
 use crate::env::Env;
 use crate::security::http_client::HttpCall;
-use crate::security::http_connection::HttpError;
+use crate::security::http_transport::HttpError;
 use crate::text_file;
 
 /// For a schema with all its references.
@@ -387,7 +387,7 @@ impl Registry {
                 if it.status() < 500 { Missing::Unusable(it.message) } else { Missing::Outage(it.message) }
             });
         };
-        let url = format!("{url}/{path}");
+        let url = address(url, &format!("/{path}")).map_err(Missing::Unusable)?;
         let call = HttpCall {
             url: &url,
             authorization: self.authorization().map_err(Missing::Outage)?,
@@ -420,7 +420,7 @@ impl Registry {
         let Some(base) = &self.url else {
             return self.transport.as_ref().ok_or("there is no registry")?(request).await;
         };
-        let (url, authorization) = (format!("{base}{}", request.path), self.authorization()?);
+        let (url, authorization) = (address(base, &request.path)?, self.authorization()?);
         let call = HttpCall { url: &url, authorization, ..HttpCall::default() };
         let response = call.exchange(&request.method, CONTENT_TYPE, request.body, MAX_RESPONSE_BYTES).await;
         let response = response.map_err(|error| self.outage(&error.to_string()).to_string())?;
@@ -509,6 +509,15 @@ impl Cache {
             );
             self.outage = Some((Instant::now() + PAUSE, error));
         }
+    }
+}
+
+/// URLs resolve `.` and `..`, even encoded, so a request for such a subject would go to another resource.
+fn address(base: &RegistryUrl, path_and_query: &str) -> Result<String, String> {
+    let path = path_and_query.split_once('?').map_or(path_and_query, |(path, _)| path);
+    match path.split('/').any(|part| matches!(part, "." | "..")) {
+        true => Err("the names `.` and `..` can't be part of a URL: use another name".to_owned()),
+        false => Ok(format!("{base}{path_and_query}")),
     }
 }
 
@@ -620,6 +629,13 @@ mod tests {
             cache.get(&(None, SchemaId::Number(0), String::new())).is_none()
                 && cache.get(&(None, SchemaId::Number(199), String::new())).is_some()
         );
+    }
+
+    #[test]
+    fn a_subject_of_dots_leads_to_no_other_resource() {
+        let to = |path| address(&"http://localhost/v1".parse().unwrap(), path);
+        assert!(to("/config/.").is_err() && to("/subjects/..?permanent=true").is_err());
+        assert_eq!(to("/subjects/a..b?subject=/.").unwrap(), "http://localhost/v1/subjects/a..b?subject=/.");
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::io;
 
 use rustls::{CertificateError, Error};
 
-use super::truststore::NoAuthority;
+use super::truststore::{NoAuthority, NothingTrusted};
 
 /// Issues a certificate that is good for clients, listeners and nodes.
 pub(crate) const REISSUE: &str = "reissue it with `openssl req -x509 -days 365 -key tls.key -subj /CN=NAME \
@@ -23,6 +23,7 @@ pub(crate) fn of(error: &Error) -> Option<String> {
         CertificateError::Other(other) if other.0.is::<NoAuthority>() => {
             return Some(format!("the certificate is refused: {NoAuthority}"));
         }
+        CertificateError::Other(other) if other.0.is::<NothingTrusted>() => return Some(other.to_string()),
         // The library passes these on without a type of their own.
         CertificateError::Other(other) => match format!("{:?}", other.0).as_str() {
             "UnsupportedCertVersion" => "it has X.509 version 1, and Helix needs version 3".to_owned(),

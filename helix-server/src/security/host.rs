@@ -31,6 +31,11 @@ pub fn address(text: &str) -> Option<IpAddr> {
     Some(parsed.to_canonical())
 }
 
+/// Whether this name or address leads to the machine itself, whatever name servers say.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || address(host).is_some_and(|it| it.is_loopback())
+}
+
 /// The first and the last address of `ADDRESS/BITS` or `FIRST-LAST`.
 pub(crate) fn range(text: &str) -> Option<RangeInclusive<IpAddr>> {
     let Some((first, bits)) = text.split_once('/') else {

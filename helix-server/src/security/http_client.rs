@@ -1,19 +1,17 @@
 //! Asks an identity provider or a schema registry over HTTP.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::body::Bytes;
-use hyper::header::{self, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode, Uri};
-use rustls::ClientConfig;
-use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use bytes::Bytes;
+use hyper::Response;
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use reqwest::redirect::{Action, Attempt, Policy};
+use reqwest::{Method, Request, StatusCode, Url};
+use rustls::pki_types::CertificateDer;
+use tokio::time::timeout;
 
-use super::http_connection::{Body, HttpError, Limits, Stream, other, send_once, text_body};
-use super::truststore::Truststore;
-use super::{certificate_advice, host, tls};
+use super::host;
+use super::http_transport::{self, HttpError, Limits};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits { patience: TIME_LIMIT, max_bytes: 1 << 20, reads_any_body: false };
@@ -33,7 +31,17 @@ pub(crate) struct HttpCall<'a> {
 impl HttpCall<'_> {
     /// The body of the answer. A GET follows redirects.
     pub(crate) async fn send(&self) -> Result<Bytes, HttpError> {
-        tokio::time::timeout(TIME_LIMIT, self.follow()).await?
+        let (request, redirects) = match self.form.clone() {
+            Some(form) => {
+                (self.upload(Method::POST, "application/x-www-form-urlencoded", form)?, Policy::none())
+            }
+            None => (self.request(Method::GET)?, Policy::custom(redirect)),
+        };
+        let response = self.execute(request, redirects, LIMITS).await?;
+        match response.status() {
+            StatusCode::OK => Ok(response.into_body()),
+            status => Err(HttpError::Status(status)),
+        }
     }
 
     /// Any request. It follows no redirect, and errors have their bodies.
@@ -44,151 +52,199 @@ impl HttpCall<'_> {
         body: String,
         max_bytes: usize,
     ) -> Result<Response<Bytes>, HttpError> {
-        let uri = self.url.parse().map_err(other)?;
-        let mut request = self.request(&uri, self.authorization.as_deref())?.map(|_| text_body(body));
-        *request.method_mut() = method.parse().map_err(other)?;
-        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        let request = self.upload(method.parse().map_err(other)?, content_type, body)?;
         let limits = Limits { patience: 4 * TIME_LIMIT, max_bytes, reads_any_body: true };
-        let sent = async { send_once(self.connect(&uri).await?, request, limits).await };
-        tokio::time::timeout(limits.patience, sent).await?
+        self.execute(request, Policy::none(), limits).await
     }
 
-    async fn follow(&self) -> Result<Bytes, HttpError> {
-        let first: Uri = self.url.parse().map_err(other)?;
-        let mut uri = first.clone();
-        for _ in 0..=MAX_REDIRECTS {
-            let is_trusted = origin(&uri)? == origin(&first)?;
-            let response = self.ask(&uri, self.authorization.as_deref().filter(|_| is_trusted)).await?;
-            let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
-            match (response.status(), location) {
-                (StatusCode::OK, _) => return Ok(response.into_body()),
-                (status, Some(location)) if status.is_redirection() && self.form.is_none() => {
-                    uri = redirected(&uri, location)?;
-                }
-                (status, _) => return Err(HttpError::Status(status)),
-            }
-        }
-        Err(other(format!("more than {MAX_REDIRECTS} redirects")))
+    /// The patience of `limits` is for the whole call.
+    async fn execute(
+        &self,
+        request: Request,
+        redirects: Policy,
+        limits: Limits,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let client = http_transport::builder(self.authorities).redirect(redirects).build()?;
+        timeout(limits.patience, http_transport::send(&client, request, limits)).await?
     }
 
-    async fn ask(&self, uri: &Uri, authorization: Option<&str>) -> Result<Response<Bytes>, HttpError> {
-        let request = self.request(uri, authorization)?;
-        send_once(self.connect(uri).await?, request, LIMITS).await
-    }
-
-    pub(crate) async fn connect(&self, uri: &Uri) -> Result<Box<dyn Stream>, HttpError> {
-        let (has_tls, host, port) = origin(uri)?;
-        let stream = TcpStream::connect((host.as_str(), port)).await?;
-        stream.set_nodelay(true)?;
-        if !has_tls {
-            return Ok(Box::new(stream));
-        }
-        let connector = TlsConnector::from(Arc::new(self.client_config()?));
-        let stream = connector.connect(ServerName::try_from(host).map_err(other)?, stream).await;
-        Ok(Box::new(stream.map_err(certificate_advice::added)?))
-    }
-
-    fn request(&self, uri: &Uri, authorization: Option<&str>) -> Result<Request<Body>, HttpError> {
-        let mut request = Request::builder().uri(uri).header(header::USER_AGENT, "helix");
-        request = match self.form {
-            None => request.header(header::ACCEPT, "application/json, application/jwk-set+json"),
-            Some(_) => request
-                .method(Method::POST)
-                .header(header::ACCEPT, "application/json")
-                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded"),
+    fn request(&self, method: Method) -> Result<Request, HttpError> {
+        let mut request = Request::new(method, web_address(self.url)?);
+        let accepted = if self.form.is_some() {
+            "application/json"
+        } else {
+            "application/json, application/jwk-set+json"
         };
-        if let Some(authorization) = authorization {
-            let value =
+        request.headers_mut().insert(ACCEPT, HeaderValue::from_static(accepted));
+        if let Some(authorization) = &self.authorization {
+            let mut value =
                 HeaderValue::from_str(authorization).map_err(|_| other("the token is not a single line"))?;
-            request = request.header(header::AUTHORIZATION, value);
+            value.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, value);
         }
-        request.body(text_body(self.form.clone().unwrap_or_default())).map_err(other)
+        Ok(request)
     }
 
-    fn client_config(&self) -> Result<ClientConfig, HttpError> {
-        let store =
-            Truststore::of_readable(system_authorities().into_iter().chain(self.authorities.iter().cloned()));
-        if store.is_empty() {
-            return Err(other(
-                "the system trusts no authority: install ca-certificates, or set SSL_CERT_FILE",
-            ));
-        }
-        let builder =
-            ClientConfig::builder_with_provider(tls::provider(&[])).with_safe_default_protocol_versions();
-        let builder = builder.map_err(other)?.dangerous();
-        Ok(builder.with_custom_certificate_verifier(store.for_servers(true)).with_no_client_auth())
+    fn upload(&self, method: Method, content_type: &'static str, body: String) -> Result<Request, HttpError> {
+        let mut request = self.request(method)?;
+        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        *request.body_mut() = Some(body.into());
+        Ok(request)
     }
 }
 
-/// The authorities that the system trusts.
-pub(crate) fn system_authorities() -> Vec<CertificateDer<'static>> {
-    let found = rustls_native_certs::load_native_certs().certs;
-    // The library takes an empty variable for the name of a file.
-    if found.is_empty() && std::env::var_os("SSL_CERT_FILE").is_some_and(|it| it.is_empty()) {
-        return rustls_native_certs::load_certs_from_paths(None, Some("/etc/ssl/certs".as_ref())).certs;
+/// Leaves out a user and a password, so that they are neither sent nor logged.
+fn web_address(text: &str) -> Result<Url, HttpError> {
+    let mut url = Url::parse(text).map_err(|error| other(format!("the address is not valid: {error}")))?;
+    let is_web = matches!(url.scheme(), "https" | "http");
+    match is_web && url.set_password(None).and(url.set_username("")).is_ok() {
+        true => Ok(url),
+        false => Err(other("the address must begin with https:// or http://")),
     }
-    found
 }
 
-/// Whether an address has TLS, its host, and its port.
-fn origin(uri: &Uri) -> Result<(bool, String, u16), HttpError> {
-    let has_tls = match uri.scheme_str() {
-        Some("https") => true,
-        Some("http") => false,
-        _ => return Err(other("the address must begin with https:// or http://")),
-    };
-    let host = uri.host().ok_or_else(|| other("the address has no host"))?.trim_matches(['[', ']']);
-    Ok((has_tls, host.to_ascii_lowercase(), uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 })))
+/// The library itself drops the header `Authorization` at another origin.
+fn redirect(attempt: Attempt<'_>) -> Action {
+    let has_tls = |url: &Url| url.scheme() == "https";
+    if attempt.previous().len() > MAX_REDIRECTS {
+        attempt.error(format!("more than {MAX_REDIRECTS} redirects"))
+    } else if attempt.previous().iter().any(has_tls) && !has_tls(attempt.url()) {
+        attempt.error("a redirect leads from https to http, where others could change the answer")
+    } else {
+        attempt.follow()
+    }
 }
 
 /// Whether others on the network could read what is sent to this address.
 pub(crate) fn is_exposed(url: &str) -> bool {
-    let is_own = |name: &str| name == "localhost" || host::address(name).is_some_and(|ip| ip.is_loopback());
-    let origin = url.parse().ok().and_then(|uri| origin(&uri).ok());
-    origin.is_some_and(|(has_tls, host, _)| !has_tls && !is_own(&host))
+    let is_own = |url: &Url| url.host_str().is_some_and(|it| host::is_loopback(it.trim_matches(['[', ']'])));
+    web_address(url).is_ok_and(|url| url.scheme() == "http" && !is_own(&url))
 }
 
-/// Where a redirect leads. It must not give up TLS.
-fn redirected(from: &Uri, location: &str) -> Result<Uri, HttpError> {
-    let location = location.split('#').next().unwrap_or_default();
-    let (scheme, path) = (from.scheme_str().unwrap_or_default(), from.path());
-    let base = format!("{scheme}://{}", from.authority().map_or("", |authority| authority.as_str()));
-    let has_scheme = location.split(['/', '?']).next().is_some_and(|first| first.contains(':'));
-    let to = match location.as_bytes() {
-        _ if has_scheme => location.to_owned(),
-        [b'/', b'/', ..] => format!("{scheme}:{location}"),
-        [b'/', ..] => format!("{base}{location}"),
-        [b'?', ..] => format!("{base}{path}{location}"),
-        _ => format!("{base}{}/{location}", path.rsplit_once('/').map_or("", |(folder, _)| folder)),
-    };
-    let to: Uri = to.parse().map_err(|error| other(format!("a redirect has no valid address: {error}")))?;
-    match (origin(from)?.0, origin(&to)?.0) {
-        (true, false) => {
-            Err(other("a redirect leads from https to http, where others could change the answer"))
-        }
-        _ => Ok(to),
-    }
+fn other(reason: impl std::fmt::Display) -> HttpError {
+    HttpError::Other(reason.to_string())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use axum::Router;
+    use axum::http::HeaderMap;
+    use axum::response::Redirect;
+    use axum::routing::get;
+    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+    use rustls::ServerConfig;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
     use super::*;
+    use crate::security::tls;
+
+    async fn serve(router: Router) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(axum::serve(listener, router).into_future());
+        address.to_string()
+    }
+
+    /// Responds to each request with this status and these headers. Returns its address and its certificate.
+    async fn serve_tls(head: String, usage: ExtendedKeyUsagePurpose) -> (String, CertificateDer<'static>) {
+        let (key, mut params) =
+            (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+        params.extended_key_usages.push(usage);
+        let certificate = params.self_signed(&key).unwrap().der().clone();
+        let config = ServerConfig::builder_with_provider(tls::provider(&[]))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.clone()], key.serialize_der().try_into().unwrap());
+        let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        let response = format!("HTTP/1.1 {head}\r\ncontent-length: 2\r\n\r\nok");
+        tokio::spawn(async move {
+            loop {
+                let Ok(mut stream) = acceptor.accept(listener.accept().await.unwrap().0).await else {
+                    continue;
+                };
+                stream.read_buf(&mut Vec::with_capacity(4096)).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
+                stream.shutdown().await.unwrap();
+            }
+        });
+        (url, certificate)
+    }
+
+    async fn fetch(url: &str, authorities: &[CertificateDer<'static>]) -> Result<Bytes, String> {
+        HttpCall { url, authorities, ..HttpCall::default() }.send().await.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn a_server_needs_a_trusted_certificate_and_errors_say_what_it_lacks() {
+        let (url, trusted) = serve_tls("200 OK".to_owned(), ExtendedKeyUsagePurpose::ServerAuth).await;
+        let (other_url, of_client) =
+            serve_tls("200 OK".to_owned(), ExtendedKeyUsagePurpose::ClientAuth).await;
+        let both = [trusted, of_client];
+        assert_eq!(fetch(&url, &both).await.unwrap(), "ok");
+        assert!(fetch(&url, &both[1..]).await.unwrap_err().contains("certificate"));
+        assert!(fetch(&other_url, &both).await.unwrap_err().contains("reissue it"));
+        let other_name = url.replace("127.0.0.1", "localhost");
+        assert!(fetch(&other_name, &both).await.unwrap_err().contains("not valid for name"));
+    }
+
+    #[tokio::test]
+    async fn redirects_lead_to_tls_but_not_away_from_it() {
+        let plain = serve(Router::new().route("/", get(async || "plain"))).await;
+        let head = format!("302 Found\r\nlocation: http://{plain}/");
+        let (url, certificate) = serve_tls(head, ExtendedKeyUsagePurpose::ServerAuth).await;
+        let first = serve(Router::new().route("/", get(async move || Redirect::to(&url)))).await;
+        let error = fetch(&format!("http://{first}"), &[certificate]).await.unwrap_err();
+        assert!(error.starts_with("a redirect leads from https to http"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn credentials_reach_no_other_origin() {
+        let echo = get(async |headers: HeaderMap| format!("{headers:?}"));
+        let routes = Router::new().route("/", get(async || Redirect::to("/echo"))).route("/echo", echo);
+        let elsewhere = serve(routes).await;
+        let away = format!("http://{elsewhere}/");
+        let first = serve(Router::new().route("/", get(async move || Redirect::to(&away)))).await;
+        for (url, authorization) in [
+            (format!("http://{first}/?key=secret"), Some("Bearer secret".to_owned())),
+            (format!("http://user:secret@{elsewhere}/echo"), None),
+        ] {
+            let seen = HttpCall { url: &url, authorization, ..HttpCall::default() }.send().await.unwrap();
+            let seen = String::from_utf8_lossy(&seen);
+            assert!(["secret", "authorization", "referer"].iter().all(|it| !seen.contains(it)), "{seen}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_form_follows_no_redirect() {
+        let url =
+            format!("http://{}", serve(Router::new().fallback(async || Redirect::temporary("/"))).await);
+        let sent = HttpCall { url: &url, form: Some("a=b".to_owned()), ..HttpCall::default() }.send().await;
+        assert!(matches!(sent, Err(HttpError::Status(StatusCode::TEMPORARY_REDIRECT))));
+    }
+
+    #[tokio::test]
+    async fn an_error_names_its_cause_and_not_the_address() {
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let error =
+            fetch(&format!("http://{}/?secret", closed.local_addr().unwrap()), &[]).await.unwrap_err();
+        assert!(error.contains("refused") && !error.contains("secret"), "{error}");
+    }
 
     #[test]
-    fn redirects_lead_anywhere_but_away_from_tls() {
-        let from: Uri = "https://login.example/realm/keys?a=b".parse().unwrap();
-        let to = |location| redirected(&from, location).map(|uri| uri.to_string()).ok();
-        for (location, expected) in [
-            ("https://other.example:8443/k#part", "https://other.example:8443/k"),
-            ("//other.example/k", "https://other.example/k"),
-            ("/k?at=12:00", "https://login.example/k?at=12:00"),
-            ("certs", "https://login.example/realm/certs"),
-            ("?v=2", "https://login.example/realm/keys?v=2"),
-        ] {
-            assert_eq!(to(location).as_deref(), Some(expected));
+    fn only_tls_and_loopback_are_not_exposed() {
+        for safe in ["https://a.example", "http://LOCALHOST:1", "http://127.0.0.2", "http://[::1]:1/a"] {
+            assert!(!is_exposed(safe), "{safe}");
         }
-        for refused in ["http://login.example/k", "HTTP://login.example/k", "file:///etc/keys", "ftp://a/b"] {
-            assert_eq!(to(refused), None, "{refused}");
+        for exposed in ["HTTP://a.example", "http://localhost@a.example", r"http://a.example\@localhost"] {
+            assert!(is_exposed(exposed), "{exposed}");
         }
     }
 }

@@ -9,7 +9,7 @@ pub mod certificate;
 pub(crate) mod certificate_advice;
 pub mod host;
 pub(crate) mod http_client;
-pub(crate) mod http_connection;
+pub(crate) mod http_transport;
 pub mod jwks;
 pub mod listener;
 pub mod login;

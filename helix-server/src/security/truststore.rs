@@ -25,6 +25,10 @@ use super::certificate::{CLIENT_AUTH, Certificate, SERVER_AUTH};
 )]
 pub(super) struct NoAuthority;
 
+#[derive(Debug, thiserror::Error)]
+#[error("the system trusts no authority: install ca-certificates, or set SSL_CERT_FILE")]
+pub(super) struct NothingTrusted;
+
 /// The certificates that a node or a command trusts.
 #[derive(Clone, Debug)]
 pub(crate) struct Truststore {
@@ -42,9 +46,12 @@ impl Truststore {
 
     /// Leaves out the certificates that can't be read.
     pub(crate) fn of_readable(all: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
-        let mut store = Self::new();
-        all.into_iter().for_each(|certificate| drop(store.add(certificate)));
-        store
+        Self::new().with_readable(all)
+    }
+
+    fn with_readable(mut self, all: impl IntoIterator<Item = CertificateDer<'static>>) -> Self {
+        all.into_iter().for_each(|certificate| drop(self.add(certificate)));
+        self
     }
 
     pub(crate) fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), Error> {
@@ -67,6 +74,12 @@ impl Truststore {
     /// Checks the certificates of servers.
     pub(crate) fn for_servers(self, checks_names: bool) -> Arc<dyn ServerCertVerifier> {
         Arc::new(ServerVerifier { store: self, checks_names })
+    }
+
+    /// Checks the certificates and names of servers, and trusts the system's authorities too. It reads them
+    /// for each connection, so new ones need no restart.
+    pub(super) fn for_servers_with_system(self) -> Arc<dyn ServerCertVerifier> {
+        Arc::new(SystemVerifier { store: self })
     }
 
     /// Accepts any certificate whose key the server has.
@@ -121,6 +134,16 @@ impl Truststore {
         let mut others = self.others.iter().filter_map(|it| read(it).ok());
         read(shown).is_ok_and(|shown| others.any(|listed| listed.subject == shown.issuer))
     }
+}
+
+/// The authorities that the system trusts.
+pub(crate) fn system_authorities() -> Vec<CertificateDer<'static>> {
+    let found = rustls_native_certs::load_native_certs().certs;
+    // The library takes an empty variable for the name of a file.
+    if found.is_empty() && std::env::var_os("SSL_CERT_FILE").is_some_and(|it| it.is_empty()) {
+        return rustls_native_certs::load_certs_from_paths(None, Some("/etc/ssl/certs".as_ref())).certs;
+    }
+    found
 }
 
 fn read<'a>(certificate: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Error> {
@@ -198,6 +221,31 @@ impl ServerCertVerifier for ServerVerifier {
             verify_server_name(&parsed, name)?;
         }
         Ok(ServerCertVerified::assertion())
+    }
+
+    signature_methods!();
+}
+
+#[derive(Debug)]
+struct SystemVerifier {
+    /// Trusted besides the system's authorities.
+    store: Truststore,
+}
+
+impl ServerCertVerifier for SystemVerifier {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let store = self.store.clone().with_readable(system_authorities());
+        if store.is_empty() {
+            return Err(CertificateError::Other(OtherError(Arc::new(NothingTrusted))).into());
+        }
+        store.for_servers(true).verify_server_cert(shown, issuers, name, ocsp_response, now)
     }
 
     signature_methods!();

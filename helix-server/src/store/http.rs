@@ -1,23 +1,19 @@
-//! Sends the requests of `object_store` with the HTTP and TLS libraries that Helix has anyway.
+//! Sends the requests of `object_store`, and checks the answers before the library reads them.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::BodyExt;
-use hyper::{Response, Uri};
+use hyper::Response;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
-use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use reqwest::{Body, Client};
 
 use super::answer::Cloud;
 use super::policy::MAX_SILENCE;
-use crate::env::Env;
-use crate::security::http_client::HttpCall;
-use crate::security::http_connection::{self, HttpError as SendError, Limits, Sender};
+use crate::security::http_transport::{self, HttpError as SendError, Limits};
 
 const LIMITS: Limits = Limits { patience: MAX_SILENCE, max_bytes: 1 << 30, reads_any_body: true };
 /// Servers close idle connections soon after this.
@@ -29,24 +25,26 @@ pub(super) struct Connector(pub(super) &'static Cloud);
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let allowed = options.get_config_value(&ClientConfigKey::AllowHttp).unwrap_or_default();
-        Ok(HttpClient::new(Pool {
+        let client =
+            http_transport::builder(&[]).connect_timeout(MAX_SILENCE).pool_idle_timeout(MAX_IDLE).build();
+        Ok(HttpClient::new(Service {
             cloud: self.0,
             allows_http: allowed.eq_ignore_ascii_case("true"),
-            idle: Mutex::default(),
+            client: client
+                .map_err(|error| object_store::Error::Generic { store: "HTTP", source: error.into() })?,
         }))
     }
 }
 
 #[derive(Debug)]
-struct Pool {
+struct Service {
     cloud: &'static Cloud,
     allows_http: bool,
-    /// Each with its origin and its last use.
-    idle: Mutex<Vec<(String, Instant, Sender)>>,
+    client: Client,
 }
 
 #[async_trait::async_trait]
-impl HttpService for Pool {
+impl HttpService for Service {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (cloud, method, uri) = (self.cloud, request.method().clone(), request.uri().clone());
         let failed = |kind, text: String| HttpError::new(kind, io::Error::other(text));
@@ -57,7 +55,7 @@ impl HttpService for Pool {
             return Err(failed(HttpErrorKind::Unknown, text));
         }
         // The library repeats errors of this kind. All requests of Helix may be sent twice.
-        let answer = self.send(&origin, request).await.map_err(|error| {
+        let answer = self.send(request).await.map_err(|error| {
             let text = format!(
                 "{origin}: {error}; check that server, {} and, for TLS, SSL_CERT_FILE",
                 cloud.address
@@ -70,28 +68,8 @@ impl HttpService for Pool {
     }
 }
 
-impl Pool {
-    fn take(&self, origin: &str) -> Option<Sender> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(_, used, sender)| used.elapsed() < MAX_IDLE && !sender.is_closed());
-        let place = idle.iter().rposition(|(to, _, sender)| to == origin && sender.is_ready())?;
-        Some(idle.remove(place).2)
+impl Service {
+    async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, SendError> {
+        http_transport::send(&self.client, request.map(Body::wrap).try_into()?, LIMITS).await
     }
-
-    async fn send(&self, origin: &str, request: HttpRequest) -> Result<Response<Bytes>, SendError> {
-        let mut sender = match self.take(origin) {
-            Some(sender) => sender,
-            None => timeout(LIMITS.patience, connect(request.uri())).await??,
-        };
-        let request = request.map(|body| body.map_err(Into::into).boxed_unsync());
-        let answer = http_connection::send(&mut sender, request, LIMITS).await?;
-        self.idle.lock().push((origin.to_owned(), Instant::now(), sender));
-        Ok(answer)
-    }
-}
-
-async fn connect(uri: &Uri) -> Result<Sender, SendError> {
-    let (sender, connection) = http_connection::open(HttpCall::default().connect(uri).await?).await?;
-    Env::real().spawn(connection);
-    Ok(sender)
 }
