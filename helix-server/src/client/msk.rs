@@ -1,6 +1,11 @@
 //! The token for Amazon MSK with IAM: a URL with AWS's Signature Version 4. Helix never requests it.
 
-use aws_lc_rs::{digest, hmac};
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};
+use aws_sigv4::sign::v4::SigningParams;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use object_store::aws::{AwsCredential, AwsCredentialProvider};
@@ -10,7 +15,7 @@ use time::OffsetDateTime;
 use crate::config::HostPort;
 use crate::config::jaas::Jaas;
 use crate::env::Env;
-use crate::security::http_client;
+use crate::security::host;
 use crate::store::aws;
 use crate::store::variables::{Variables, is_name};
 
@@ -19,9 +24,8 @@ pub(super) const MECHANISM: &str = "AWS_MSK_IAM";
 /// The end of the name of Amazon's class for OAUTHBEARER in Java.
 pub(super) const HANDLER: &str = "IAMOAuthBearerLoginCallbackHandler";
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SERVICE: &str = "kafka-cluster";
-const LIFETIME_S: &str = "900";
+const LIFETIME: Duration = Duration::from_secs(900);
 const USER_AGENT: &str = concat!("helix/", env!("CARGO_PKG_VERSION"));
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -38,7 +42,7 @@ impl Signer {
         jaas: &Jaas,
         variables: &Variables,
     ) -> Result<Self, String> {
-        if !has_tls && brokers.iter().any(|it| http_client::is_exposed(&format!("http://{it}"))) {
+        if !has_tls && brokers.iter().any(|it| !host::is_loopback(&it.host)) {
             return Err("others could read the token: set security.protocol=SASL_SSL".to_owned());
         }
         // Ignoring it would log in as somebody else.
@@ -59,7 +63,8 @@ impl Signer {
     pub(super) async fn token(&self) -> Result<String, String> {
         let keys = self.keys.get_credential().await.map_err(|error| crate::store::cause(&error))?;
         let now = OffsetDateTime::from_unix_timestamp(Env::real().unix_ms() / 1000);
-        Ok(token(&keys, &self.region, now.map_err(|_| "correct the clock")?, USER_AGENT))
+        let now = now.map_err(|_| "correct the clock")?.into();
+        token(&keys, &self.region, now, USER_AGENT).map_err(|error| error.to_string())
     }
 }
 
@@ -70,45 +75,29 @@ fn region_of(host: &str) -> Option<&str> {
     (before.ends_with(".kafka") || before.ends_with(".kafka-serverless")).then_some(region)
 }
 
-fn token(keys: &AwsCredential, region: &str, now: OffsetDateTime, user_agent: &str) -> String {
-    let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
-    let time = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
-    let (host, scope) =
-        (format!("kafka.{region}.amazonaws.com"), format!("{day}/{region}/{SERVICE}/aws4_request"));
-    let mut query = vec![
-        pair("Action", "kafka-cluster:Connect"),
-        pair("X-Amz-Algorithm", ALGORITHM),
-        pair("X-Amz-Credential", &format!("{}/{scope}", keys.key_id)),
-        pair("X-Amz-Date", &time),
-        pair("X-Amz-Expires", LIFETIME_S),
-        pair("X-Amz-SignedHeaders", "host"),
-    ];
-    query.extend(keys.token.as_deref().map(|it| pair("X-Amz-Security-Token", it)));
-    let mut sorted = query.clone();
-    sorted.sort();
-    let request = format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", sorted.join("&"), sha256(""));
-    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&request));
-    // The secret signs the first part of the scope, and each result is the key for the next part.
-    let signature = scope
-        .split('/')
-        .chain([&*text])
-        .fold(format!("AWS4{}", keys.secret_key).into_bytes(), |key, part| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
-        });
-    query.extend([pair("X-Amz-Signature", &hex(&signature)), pair("User-Agent", user_agent)]);
-    URL_SAFE_NO_PAD.encode(format!("https://{host}/?{}", query.join("&")))
+fn token(
+    keys: &AwsCredential,
+    region: &str,
+    now: SystemTime,
+    user_agent: &str,
+) -> Result<String, Box<dyn Error>> {
+    let url = format!("https://kafka.{region}.amazonaws.com/?{}", pair("Action", "kafka-cluster:Connect"));
+    let identity = Credentials::new(&keys.key_id, &keys.secret_key, keys.token.clone(), None, "helix").into();
+    let mut settings = SigningSettings::default();
+    settings.signature_location = SignatureLocation::QueryParams;
+    settings.expires_in = Some(LIFETIME);
+    let params = SigningParams::builder().identity(&identity).region(region).name(SERVICE);
+    let params = params.time(now).settings(settings).build()?.into();
+    let request = SignableRequest::new("GET", &url, std::iter::empty(), SignableBody::Bytes(&[]))?;
+    let (_, mut signed) = sign(request, &params)?.into_parts().0.into_parts();
+    // Amazon's signers put the signature last.
+    signed.sort_by_key(|(name, _)| *name == "X-Amz-Signature");
+    let query = Vec::from_iter(signed.iter().map(|(name, value)| pair(name, value))).join("&");
+    Ok(URL_SAFE_NO_PAD.encode(format!("{url}&{query}&{}", pair("User-Agent", user_agent))))
 }
 
 fn pair(name: &str, value: &str) -> String {
     format!("{name}={}", utf8_percent_encode(value, RESERVED))
-}
-
-fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")))
 }
 
 #[cfg(test)]
@@ -122,7 +111,7 @@ mod tests {
     /// The expected tokens are from aws-msk-iam-sasl-signer-python 1.0.2, with its clock at the same time.
     #[test]
     fn the_token_is_that_of_amazons_signer() {
-        let now = OffsetDateTime::from_unix_timestamp(1_767_323_045).unwrap();
+        let now = OffsetDateTime::from_unix_timestamp(1_767_323_045).unwrap().into();
         for (session, expected) in [
             (
                 None,
@@ -149,7 +138,10 @@ mod tests {
                 secret_key: "dummy/secret+key".to_owned(),
                 token: session.map(str::to_owned),
             };
-            assert_eq!(token(&keys, "eu-west-1", now, "aws-msk-iam-sasl-signer-python/1.0.2"), expected);
+            assert_eq!(
+                token(&keys, "eu-west-1", now, "aws-msk-iam-sasl-signer-python/1.0.2").unwrap(),
+                expected
+            );
         }
     }
 
