@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use uuid::{Uuid, Version};
@@ -71,22 +73,9 @@ impl ClusterId {
     }
 }
 
-const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
-/// Number of base64 characters of a cluster id: 128 bits, 6 at a time.
-const CLUSTER_ID_CHARS: usize = 22;
-
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 22 characters hold 132 bits: the last character has four zero bits at its end.
-        let bits = u128::from_be_bytes(self.0);
-        let mut text = String::with_capacity(CLUSTER_ID_CHARS);
-        for position in 0..CLUSTER_ID_CHARS {
-            let shift = 128 - 6 * (position as i32 + 1);
-            let six = if shift >= 0 { bits >> shift } else { bits << -shift } & 0x3f;
-            text.push(char::from(BASE64_URL[six as usize]));
-        }
-        f.pad(&text)
+        f.pad(&URL_SAFE_NO_PAD.encode(self.0))
     }
 }
 
@@ -109,22 +98,8 @@ impl FromStr for ClusterId {
     type Err = ParseClusterIdError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let error = || ParseClusterIdError { text: text.to_owned() };
-        if text.len() != CLUSTER_ID_CHARS {
-            return Err(error());
-        }
-        let mut bits = 0_u128;
-        for (position, character) in text.bytes().enumerate() {
-            let six = BASE64_URL.iter().position(|&known| known == character).ok_or_else(error)? as u128;
-            if position + 1 < CLUSTER_ID_CHARS {
-                bits = (bits << 6) | six;
-            } else if six & 0xf == 0 {
-                bits = (bits << 2) | (six >> 4);
-            } else {
-                return Err(error());
-            }
-        }
-        Ok(Self(bits.to_be_bytes()))
+        let bytes = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| bytes.try_into().ok());
+        bytes.map(Self).ok_or_else(|| ParseClusterIdError { text: text.to_owned() })
     }
 }
 
@@ -152,9 +127,14 @@ mod tests {
 
     #[test]
     fn invalid_cluster_ids_are_rejected() {
-        for text in
-            ["", "short", "bWs6Xj8MS2GfChwtPk9QY+", "bWs6Xj8MS2GfChwtPk9QYR", "bWs6Xj8MS2GfChwtPk9QYQQ"]
-        {
+        for text in [
+            "",
+            "short",
+            "bWs6Xj8MS2GfChwtPk9QY+",
+            "bWs6Xj8MS2GfChwtPk9QYR",
+            "bWs6Xj8MS2GfChwtPk9QYQQ",
+            "bWs6Xj8MS2GfChwtPk9QYQ==",
+        ] {
             let error = text.parse::<ClusterId>().unwrap_err();
             assert!(error.to_string().contains("22 characters"), "{error}");
         }
