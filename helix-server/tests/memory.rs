@@ -330,3 +330,17 @@ async fn checks_and_passes_hold_no_whole_record() {
     assert!(used < 20 * MIB, "{} MiB", used / MIB);
     node.end().await;
 }
+
+/// The reason why Helix has its own parser for Avro. If this fails, try the library again.
+#[tokio::test]
+async fn apaches_avro_parser_expands_a_schema_a_thousandfold() {
+    let _alone = ALONE.lock().await;
+    let aliases = Vec::from_iter((0..300).map(|number| format!("A{number}")));
+    let fields = Vec::from_iter(aliases.iter().map(|name| serde_json::json!({"name": name, "type": "int"})));
+    let schema = serde_json::json!({"type": "record", "name": "R", "aliases": aliases, "fields": fields});
+    let (text, before) = (schema.to_string(), held());
+    take_peak();
+    apache_avro::Schema::parse_str(&text).unwrap();
+    let used = take_peak() - before;
+    assert!(used > 1000 * text.len(), "{used} bytes for a text of {}", text.len());
+}

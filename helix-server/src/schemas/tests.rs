@@ -87,6 +87,7 @@ fn avro_has_its_corners() {
     let wrong_default = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":null}]}"#;
     assert_eq!(avro(wrong_default, &[2]).unwrap(), r#"{"a":1}"#);
     assert!(avro(wrong_default, &[2, 2]).unwrap_err().contains("follow"));
+    assert!(apache_avro::Schema::parse_str(wrong_default).is_err(), "correct the reason in avro/mod.rs");
 }
 
 #[test]
@@ -196,6 +197,18 @@ fn avro_ignores_invalid_logical_types() {
     for invalid in [r#""uuid""#, r#""decimal""#, r#""decimal","precision":1,"scale":2"#] {
         assert_eq!(fixed(1, invalid).unwrap(), r#""AA==""#);
     }
+}
+
+#[test]
+fn avro_aliases_cost_no_memory() {
+    let fields = numbered(r#",{"name":"f$","type":"int"}"#, 300);
+    let memory_bytes = |alias_count| {
+        let aliases = numbered(r#","A$""#, alias_count);
+        let fields = &fields[1..];
+        let text = format!(r#"{{"type":"record","name":"R","aliases":["A"{aliases}],"fields":[{fields}]}}"#);
+        avro::Avro::parse(&text, &[]).unwrap().memory_bytes
+    };
+    assert_eq!(memory_bytes(300), memory_bytes(0));
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! Avro. Apache's library is not safe for foreign input: its parser copies a type for each alias and each
-//! enclosing record, and its decoder has no limit for depth.
+//! Avro. Apache's library (0.23) limits decoding, but not parsing: it copies a type for each alias, so memory
+//! grows with the square of a schema's size. `tests/memory.rs` shows that. It also refuses defaults of the
+//! wrong type, which registries accept.
 
 mod clock;
 mod compare;
