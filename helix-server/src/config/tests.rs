@@ -263,11 +263,15 @@ fn files_may_have_any_common_encoding_and_line_ends() {
         text.replace('\n', "\r").into_bytes(),
         utf16(u16::to_le_bytes, &with_mark),
         utf16(u16::to_be_bytes, &with_mark),
-        utf16(u16::to_le_bytes, text),
-        utf16(u16::to_be_bytes, text),
     ] {
         let config = file_named("helix.toml", &bytes).expect("valid");
         assert_eq!((config.rack.as_deref(), config.broker.num_partitions), (Some("Z\u{fc}rich"), 3));
+    }
+    for name in ["helix.toml", "server.properties"] {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let refused = file_named(name, &utf16(unit, text)).expect_err("no mark").to_string();
+            assert!(refused.contains("zero bytes") && refused.contains("UTF-8"), "{refused}");
+        }
     }
     // Another encoding is ignored in comments, but an error in values.
     file_named("helix.toml", b"# Z\xfcrich\nnum.partitions = 3\n").expect("valid");

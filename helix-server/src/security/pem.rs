@@ -1,5 +1,5 @@
-//! Reads certificates and keys in PEM, as people save them: in any encoding, and as the value of a property,
-//! where continued lines have lost their ends.
+//! Reads certificates and keys in PEM, as people save them: in UTF-8 or UTF-16, and as the value of a
+//! property, where continued lines have lost their ends.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -43,7 +43,7 @@ pub(super) struct LineFormat {
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Input {
-    /// Text in UTF-8 or UTF-16, without its line ends and its byte order mark
+    /// Text without its line ends and its byte order mark. UTF-16 needs that mark, and becomes UTF-8
     #[default]
     Text,
     /// All bytes up to each LF

@@ -1,27 +1,24 @@
-//! Reads text as editors and shells save it: also in UTF-16, or with CR as the end of its lines.
+//! Reads text as editors and shells save it: also in UTF-16 with a byte order mark, or with CR as the end of
+//! its lines.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use super::lines::{BUFFER_BYTES, MAX_LINE_BYTES};
 use crate::commands::output::Warnings;
 
-/// UTF-8 whose lines end in LF or CR LF. It waits for the first line.
+/// The input, with UTF-16 turned into UTF-8, and with lines that end in LF or CR LF. It waits for the first line.
 pub(super) fn normalised<'a>(
     input: impl Read + 'a,
     warnings: &mut Warnings,
 ) -> io::Result<Box<dyn Read + 'a>> {
     let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
-    let input: Box<dyn Read> = match input.fill_buf()? {
-        [] => return Ok(Box::new(io::empty())),
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => return Err(foreign("UTF-32")),
-        [0xFF, 0xFE, ..] => Box::new(Utf16::new(input, u16::from_le_bytes)),
-        [0xFE, 0xFF, ..] => Box::new(Utf16::new(input, u16::from_be_bytes)),
-        [b'\t'..0x7F, 0, b'\t'..0x7F, 0, ..] | [0, b'\t'..0x7F, 0, b'\t'..0x7F, ..] => {
-            return Err(foreign("UTF-16"));
-        }
-        _ => Box::new(input),
-    };
-    let (mut input, mut start) = (BufReader::with_capacity(BUFFER_BYTES, input), Vec::new());
+    if input.fill_buf()?.is_empty() {
+        return Ok(Box::new(io::empty()));
+    }
+    let (mut input, mut start) = (BufReader::with_capacity(BUFFER_BYTES, decoded(input)?), Vec::new());
     input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut start)?;
     let is_all = !start.ends_with(b"\n") && (start.len() as u64) < MAX_LINE_BYTES;
     match start.trim_ascii_end().contains(&b'\r') {
@@ -41,60 +38,65 @@ pub(super) fn normalised<'a>(
     })
 }
 
-fn foreign(encoding: &str) -> io::Error {
-    io::Error::other(format!(
-        "it looks like {encoding}: save it as UTF-8, or keep its bytes with --input raw"
-    ))
-}
-
-struct Utf16<R> {
-    input: R,
-    unit: fn([u8; 2]) -> u16,
-    /// From the first character that is not whole, or not valid.
-    rest: Vec<u8>,
-    text: Cursor<String>,
-}
-
-impl<R: BufRead> Utf16<R> {
-    fn new(input: R, unit: fn([u8; 2]) -> u16) -> Self {
-        Self { input, unit, rest: Vec::new(), text: Cursor::default() }
+/// Only UTF-16 passes the decoder, which would hold back a short first line and replace binary data.
+fn decoded<'a>(input: BufReader<impl Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
+    // The first of these marks begins with that of UTF-16.
+    if let [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] = input.buffer() {
+        return Err(unreadable("it has the byte order mark of UTF-32"));
     }
+    let Some((encoding, _)) = Encoding::for_bom(input.buffer()).filter(|(it, _)| *it != UTF_8) else {
+        return Ok(Box::new(input));
+    };
+    let buffer = vec![0; BUFFER_BYTES];
+    let decoder =
+        DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build_with_buffer(input, buffer)?;
+    Ok(Box::new(Lossless(decoder)))
 }
 
-impl<R: BufRead> Read for Utf16<R> {
+/// Fails where the decoder has replaced invalid bytes.
+struct Lossless<R>(R);
+
+impl<R: Read> Read for Lossless<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.text.fill_buf()?.is_empty() {
-            // No character has more than four bytes.
-            let more = if self.rest.len() < 4 { self.input.fill_buf()? } else { &[] };
-            self.rest.extend(more);
-            match more.len() {
-                0 if self.rest.is_empty() => return Ok(0),
-                0 => return Err(io::Error::other("its UTF-16 is not valid; --input raw keeps all bytes")),
-                count => self.input.consume(count),
-            }
-            let units = self.rest.as_chunks().0.iter().copied().map(self.unit);
-            let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
-            self.rest.drain(..2 * text.encode_utf16().count());
-            self.text = Cursor::new(text);
+        let count = self.0.read(out)?;
+        match memchr::memmem::find(&out[..count], "\u{FFFD}".as_bytes()) {
+            Some(_) => Err(unreadable("its UTF-16 has an invalid character or U+FFFD")),
+            None => Ok(count),
         }
-        self.text.read(out)
     }
+}
+
+fn unreadable(reason: &str) -> io::Error {
+    io::Error::other(format!("{reason}: save it as UTF-8, or keep its bytes with --input raw"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn read(one: &[u8], other: &[u8]) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        normalised(one.chain(other), &mut Warnings::muted())?.read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
     #[test]
     fn utf_16_is_read_wherever_it_is_split() {
-        let read = |one: &[u8], other: &[u8]| {
-            io::read_to_string(normalised(one.chain(other), &mut Warnings::muted())?)
-        };
-        let bytes = Vec::from_iter("\u{FEFF}ä\r😀\r".encode_utf16().flat_map(u16::to_le_bytes));
-        for at in 2..bytes.len() {
-            assert_eq!(read(&bytes[..at], &bytes[at..]).unwrap(), "\u{FEFF}ä\n😀\n");
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes = Vec::from_iter("\u{FEFF}ä\r😀\r".encode_utf16().flat_map(unit));
+            for at in 2..bytes.len() {
+                assert_eq!(read(&bytes[..at], &bytes[at..]).unwrap(), "ä\n😀\n".as_bytes());
+            }
+            assert!(read(&bytes[..8], b"").is_err() && read(&bytes[..3], b"").is_err());
+            assert_eq!(read(&bytes[..2], b"").unwrap(), b"");
         }
-        assert!(read(&bytes[..8], b"").is_err() && read(b"a\0\n\0", b"").is_err());
-        assert_eq!(read(b"a\rb", b"\nc").unwrap(), "a\rb\nc");
+        assert!(read(b"\xFF\xFE\0\0a\0\0\0", b"").unwrap_err().to_string().contains("UTF-32"));
+    }
+
+    #[test]
+    fn other_bytes_are_kept() {
+        for bytes in [&b"a\0\n\0"[..], b"\xFF\x80\n\xFE", b"\xEF\xBB\xBF\xFC\n", b"a\rb\nc"] {
+            assert_eq!(read(&bytes[..3], &bytes[3..]).unwrap(), bytes);
+        }
     }
 }
