@@ -150,9 +150,13 @@ mod tests {
     }
 
     /// Responds to each request with this status and these headers. Returns its address and its certificate.
-    async fn serve_tls(head: String, usage: ExtendedKeyUsagePurpose) -> (String, CertificateDer<'static>) {
+    async fn serve_tls(
+        name: &str,
+        head: String,
+        usage: ExtendedKeyUsagePurpose,
+    ) -> (String, CertificateDer<'static>) {
         let (key, mut params) =
-            (KeyPair::generate().unwrap(), CertificateParams::new(["127.0.0.1".to_owned()]).unwrap());
+            (KeyPair::generate().unwrap(), CertificateParams::new([name.to_owned()]).unwrap());
         params.extended_key_usages.push(usage);
         let certificate = params.self_signed(&key).unwrap().der().clone();
         let config = ServerConfig::builder_with_provider(tls::provider(&[]))
@@ -183,22 +187,24 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_needs_a_trusted_certificate_and_errors_say_what_it_lacks() {
-        let (url, trusted) = serve_tls("200 OK".to_owned(), ExtendedKeyUsagePurpose::ServerAuth).await;
+        let (url, trusted) =
+            serve_tls("127.0.0.1", "200 OK".to_owned(), ExtendedKeyUsagePurpose::ServerAuth).await;
         let (other_url, of_client) =
-            serve_tls("200 OK".to_owned(), ExtendedKeyUsagePurpose::ClientAuth).await;
+            serve_tls("127.0.0.1", "200 OK".to_owned(), ExtendedKeyUsagePurpose::ClientAuth).await;
         let both = [trusted, of_client];
         assert_eq!(fetch(&url, &both).await.unwrap(), "ok");
         assert!(fetch(&url, &both[1..]).await.unwrap_err().contains("certificate"));
         assert!(fetch(&other_url, &both).await.unwrap_err().contains("reissue it"));
-        let other_name = url.replace("127.0.0.1", "localhost");
-        assert!(fetch(&other_name, &both).await.unwrap_err().contains("not valid for name"));
+        let (url, misnamed) =
+            serve_tls("a.example", "200 OK".to_owned(), ExtendedKeyUsagePurpose::ServerAuth).await;
+        assert!(fetch(&url, &[misnamed]).await.unwrap_err().contains("not valid for name"));
     }
 
     #[tokio::test]
     async fn redirects_lead_to_tls_but_not_away_from_it() {
         let plain = serve(Router::new().route("/", get(async || "plain"))).await;
         let head = format!("302 Found\r\nlocation: http://{plain}/");
-        let (url, certificate) = serve_tls(head, ExtendedKeyUsagePurpose::ServerAuth).await;
+        let (url, certificate) = serve_tls("127.0.0.1", head, ExtendedKeyUsagePurpose::ServerAuth).await;
         let first = serve(Router::new().route("/", get(async move || Redirect::to(&url)))).await;
         let error = fetch(&format!("http://{first}"), &[certificate]).await.unwrap_err();
         assert!(error.starts_with("a redirect leads from https to http"), "{error}");
