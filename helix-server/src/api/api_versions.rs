@@ -12,7 +12,6 @@ use super::table::{SERVED, ServedApi};
 use crate::broker::Broker;
 use crate::levels::{HELIX_VERSION, Level, Levels};
 use crate::ops::recovery_plan::DISK_TAG;
-use crate::wire::newest::Greeting;
 
 /// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
 /// that brings it.
@@ -23,16 +22,16 @@ pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 3] = [
 ];
 
 /// Answers a request of a served version.
-pub(super) async fn handle(context: &mut Context, greeting: Greeting) -> ApiVersionsResponse {
-    let (response, broker) = (answer(&greeting.request, context.version), context.broker());
+pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    let (response, broker) = (answer(&request, context.version), context.broker());
     if response.error_code == errors::NONE
-        && let Err(error) = check_expected_node(&greeting, broker)
+        && let Err(error) = check_expected_node(&request, broker)
     {
         return ApiVersionsResponse::default().with_error_code(error.code());
     }
     if response.error_code == errors::NONE && context.version >= 3 {
         let mut response = with_kafka_features(with_features(response, broker), broker);
-        if greeting.request.unknown_tagged_fields.contains_key(&DISK_TAG) {
+        if request.unknown_tagged_fields.contains_key(&DISK_TAG) {
             response.unknown_tagged_fields.insert(DISK_TAG, broker.disk_digest().into());
         }
         response
@@ -42,8 +41,8 @@ pub(super) async fn handle(context: &mut Context, greeting: Greeting) -> ApiVers
 }
 
 /// A client that finds another node at an address than its metadata name has to bootstrap again (KIP-1242).
-fn check_expected_node(greeting: &Greeting, broker: &Broker) -> Result<(), ResponseError> {
-    match (&greeting.cluster_id, greeting.node_id) {
+fn check_expected_node(request: &ApiVersionsRequest, broker: &Broker) -> Result<(), ResponseError> {
+    match (&request.cluster_id, Some(request.node_id).filter(|id| *id != -1)) {
         (None, None) => Ok(()),
         (Some(cluster), Some(node)) => {
             let is_expected = node == broker.node().0 && cluster.as_str() == broker.cluster_id().to_string();

@@ -67,6 +67,9 @@ pub(super) async fn handle(
         .into_iter()
         .map(|dir| named(&dir.path).with_error_code(ResponseError::KafkaStorageError.code()));
     let mut results = Vec::from_iter(online.chain(offline));
+    for result in &mut results {
+        result.is_cordoned = broker.config().is_cordoned(Path::new(result.log_dir.as_str()));
+    }
     let store =
         wants(STORE_TAG).then(|| (STORE_TAG, versioned::encode(&broker.health().view().stores.own).into()));
     let forgotten =

@@ -3,19 +3,23 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::BufMut;
 use helix_raft::GroupId;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
-use kafka_protocol::protocol::Decodable;
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
+    DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
+};
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
+};
 
 use super::context::Services;
-use super::errors::ApiError;
+use super::errors::{self, ApiError};
 use super::permissions::DENIED;
-use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode_with};
+use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::response_budget::{ResponseBudget, charging};
-use super::response_writer::Writer;
 use super::rights::Rights;
 use super::share_group_describe::too_large;
 use crate::controller::image::ClusterImage;
@@ -25,10 +29,10 @@ use crate::coordinator::lag;
 use crate::ops::share_offsets::Backlog;
 use crate::security::acl::{Operation, ResourceKind};
 
-/// First version with the lag (KIP-1226). Its request is that of version 0.
+/// First version with the lag (KIP-1226).
 const LAG_FROM: i16 = 1;
-/// The memory of a partition in a response.
-const PARTITION_BYTES: usize = 128;
+/// The memory of a partition in a response: as it was found, as a value, and encoded.
+const PARTITION_BYTES: usize = 128 + size_of::<ResponsePartition>();
 
 struct Topic {
     name: Arc<str>,
@@ -37,7 +41,7 @@ struct Topic {
 }
 
 pub(super) fn start(services: Arc<Services>, from: Request) -> Started {
-    let request = decode_with(&from, |body| DescribeShareGroupOffsetsRequest::decode(body, 0));
+    let request = decode::<DescribeShareGroupOffsetsRequest>(&from);
     Box::pin(std::future::ready(
         request.map(|it| -> PendingOutcome { Box::pin(answer(services, from, it.groups)) }),
     ))
@@ -59,7 +63,7 @@ async fn answer(services: Arc<Services>, from: Request, groups: Vec<Asked>) -> O
         );
         tokio::task::consume_budget().await;
     }
-    let (image, mut out) = (broker.image(), Writer::new(true));
+    let image = broker.image();
     let read = found
         .iter()
         .flatten()
@@ -69,14 +73,15 @@ async fn answer(services: Arc<Services>, from: Request, groups: Vec<Asked>) -> O
         })
         .collect();
     let ends = if from.version >= LAG_FROM { Some(lag::records_ends(broker, read).await) } else { None };
-    out.buffer.put_i32(0); // throttle_time_ms
-    out.each(groups.iter().zip(&found), |out, (asked, found)| {
-        out.string(&asked.group_id);
-        out.each(found.as_deref().unwrap_or_default(), |out, topic| topic.write(out, &image, ends.as_ref()));
-        out.error(found.as_ref().err());
+    let groups = groups.into_iter().zip(found).map(|(asked, found)| {
+        let group = ResponseGroup::default().with_group_id(asked.group_id);
+        match found {
+            Ok(all) => group.with_topics(all.iter().map(|it| it.describe(&image, ends.as_ref())).collect()),
+            Err(error) => group.with_error_code(error.code).with_error_message(error.text()),
+        }
     });
-    out.no_tags();
-    Reply::to(&from).chunks(out.finish(), budget.into_permit()).charged(from.permits)
+    let response = DescribeShareGroupOffsetsResponse::default().with_groups(groups.collect());
+    Reply::to(&from).whole(&response).holding(budget.into_permit()).charged(from.permits)
 }
 
 async fn find(services: &Services, rights: Option<&Rights>, asked: &Asked) -> Result<Vec<Topic>, ApiError> {
@@ -118,27 +123,29 @@ impl Topic {
         Some(image.topic_named(&self.name)?.partitions.get(number as usize)?.group)
     }
 
-    fn write(&self, out: &mut Writer, image: &ClusterImage, ends: Option<&HashMap<GroupId, i64>>) {
-        let error = self.is_denied.then(|| ApiError::new(ResponseError::TopicAuthorizationFailed, DENIED));
-        let id = image.topic_named(&self.name).filter(|_| !self.is_denied).map(|it| it.topic_id);
-        out.string(&self.name);
-        out.buffer.put_slice(id.unwrap_or_default().as_bytes());
-        out.each(&self.starts, |out, (number, start)| {
-            out.buffer.put_i32(*number);
-            out.buffer.put_i64(start.map_or(-1, |it| it.offset));
-            out.buffer.put_i32(start.map_or(0, |it| it.leader_epoch.max(0)));
-            if let Some(ends) = ends {
-                let lag = start.zip(self.group(image, *number)).and_then(|(it, group)| {
-                    Some(Backlog::lag(
-                        it.backlog,
-                        it.offset,
-                        *ends.get(&group)?,
-                        image.recoveries().losses_of(group),
-                    ))
-                });
-                out.buffer.put_i64(lag.unwrap_or(-1));
-            }
-            out.error(error.as_ref());
+    /// The lag needs the `ends` of the partitions.
+    fn describe(&self, image: &ClusterImage, ends: Option<&HashMap<GroupId, i64>>) -> ResponseTopic {
+        let (code, message) = match self.is_denied {
+            true => (ResponseError::TopicAuthorizationFailed.code(), Some(DENIED)),
+            false => (errors::NONE, None),
+        };
+        let partitions = self.starts.iter().map(|(number, start)| {
+            let lag = start.zip(self.group(image, *number)).and_then(|(it, group)| {
+                let losses = image.recoveries().losses_of(group);
+                Some(Backlog::lag(it.backlog, it.offset, *ends?.get(&group)?, losses))
+            });
+            ResponsePartition::default()
+                .with_partition_index(*number)
+                .with_start_offset(start.map_or(-1, |it| it.offset))
+                .with_leader_epoch(start.map_or(0, |it| it.leader_epoch.max(0)))
+                .with_lag(lag.unwrap_or(-1))
+                .with_error_code(code)
+                .with_error_message(message.map(Into::into))
         });
+        let id = image.topic_named(&self.name).filter(|_| !self.is_denied).map(|it| it.topic_id);
+        ResponseTopic::default()
+            .with_topic_name(TopicName(self.name.to_string().into()))
+            .with_topic_id(id.unwrap_or_default())
+            .with_partitions(partitions.collect())
     }
 }

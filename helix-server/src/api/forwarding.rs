@@ -100,10 +100,9 @@ pub(super) async fn ask_leader<Q: Guarded>(
     version: i16,
     request: &Q,
 ) -> Option<Q::Response> {
-    // A version that the crate lacks has the fields of the one before.
-    let (leader, encoding) = (leader.filter(|it| *it != broker.node())?, version.min(Q::VERSIONS.max));
+    let leader = leader.filter(|it| *it != broker.node())?;
     let mut body = BytesMut::new();
-    request.encode(&mut body, encoding).ok()?;
+    request.encode(&mut body, version).ok()?;
     let header = UserRequest {
         user: session.principal.to_forwarded(),
         host: session.host.clone(),
@@ -114,6 +113,6 @@ pub(super) async fn ask_leader<Q: Guarded>(
     };
     let calling = broker.parts.user_calls.call(leader, header, body.freeze());
     let mut response = broker.unless_lost(leader, calling).await?.ok()?;
-    take_header::<Q>(encoding, &mut response)?;
-    decode_body::<Q>(encoding, response, MAX_DECODED_BYTES).ok()
+    take_header::<Q>(version, &mut response)?;
+    decode_body::<Q>(version, response, MAX_DECODED_BYTES).ok()
 }

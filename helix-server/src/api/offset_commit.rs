@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_commit_response::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::context::Context;
+use super::topic_ids::OFFSETS_BY_ID_FROM;
 use super::{audit, errors, mirrors};
 use crate::controller::image::TopicImage;
 use crate::coordinator::groups::GroupCall;
@@ -23,7 +24,6 @@ use crate::coordinator::{CoordinatorError, GroupCoordinators};
 use crate::ops::mirror_fields::{OffsetCopy, is_tagged, tag_value};
 use crate::ops::share_offsets::SHARE_MARK;
 use crate::ordered::CollectOrdered;
-use crate::wire::newest::OFFSETS_BY_ID_FROM;
 
 /// Last version in which clients set the retention of offsets.
 const RETENTION_UNTIL: i16 = 4;

@@ -14,14 +14,14 @@ mod topics;
 mod transactions;
 
 use kafka_protocol::messages::{
-    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-    SaslHandshakeResponse,
+    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::rights::Rights;
-use crate::wire::newest::{Greeting, id_in};
+use super::topic_ids::unknown_id_in;
 
 pub(crate) const DENIED: &str = "Authorization failed.";
 
@@ -77,7 +77,7 @@ fn take<T>(all: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) -> Vec<T> {
 
 /// Whether a name stands for an id that no topic has. The error for it tells nothing, so it needs no right.
 fn is_unknown_id(name: &str, is_by_id: bool) -> bool {
-    is_by_id && id_in(name).is_some()
+    is_by_id && unknown_id_in(name).is_some()
 }
 
 fn message() -> Option<StrBytes> {
@@ -98,7 +98,7 @@ macro_rules! free {
 }
 
 free! {
-    Greeting => ApiVersionsResponse,
+    ApiVersionsRequest => ApiVersionsResponse,
     SaslHandshakeRequest => SaslHandshakeResponse,
     SaslAuthenticateRequest => SaslAuthenticateResponse,
 }

@@ -109,24 +109,16 @@ pub(crate) enum RequestError {
 /// # Errors
 /// If the request is malformed; nothing has been done.
 pub(super) fn decode<T: Decodable>(request: &Request) -> Result<T, RequestError> {
-    decode_with(request, |body| T::decode(body, request.version))
-}
-
-/// The same with another decoder.
-pub(super) fn decode_with<T, E: ToString>(
-    request: &Request,
-    decode: impl Fn(&mut Bytes) -> Result<T, E>,
-) -> Result<T, RequestError> {
     let version = request.version;
     let is_flexible = request.api_key.request_header_version(version) >= 2;
     let body = Body { schema: request.schema, version, is_flexible, bytes: &request.body };
     body.check(&DECODE_LIMITS)?;
-    let mut decoded = decode(&mut request.body.clone());
+    let mut decoded = T::decode(&mut request.body.clone(), version);
     // The decoder accepts only valid UTF-8. Other requests are rare, so texts are checked only after an error.
     if decoded.is_err()
         && let Some(mut valid) = body.with_valid_texts(&DECODE_LIMITS)?
     {
-        decoded = decode(&mut valid);
+        decoded = T::decode(&mut valid, version);
     }
     decoded.map_err(|error| RequestError::Decode(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Encodes the responses that hold records, which are never copied, or that the `kafka-protocol` crate lacks.
+//! Encodes the responses that hold records, which `kafka-protocol` would copy.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

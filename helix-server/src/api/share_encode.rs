@@ -1,4 +1,5 @@
-//! Encodes the responses to ShareFetch and ShareAcknowledge.
+//! Encodes the responses to ShareFetch, without a copy of its records, and to ShareAcknowledge, which has
+//! some of its fields.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +19,9 @@ use crate::cluster::leaders::CurrentLeader;
 use crate::controller::image::TopicImage;
 use crate::coordinator::groups::consumer::member::Partition;
 use crate::coordinator::share::reader::Delivery;
-use crate::wire::share_request::RENEWALS_FROM;
+
+/// First version of ShareAcknowledge with the duration of locks (KIP-1222).
+const RENEWALS_FROM: i16 = 2;
 
 #[derive(Default)]
 pub(super) struct ShareReply {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all, maybe_done, select};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ShareFetchRequest;
 use tokio::time::Instant;
 
 use super::context::Services;
 use super::fetch::interrupted;
-use super::request::{Outcome, PendingOutcome, Request, Started, decode_with};
+use super::request::{Outcome, PendingOutcome, Request, Started, decode};
 use super::rights::{Rights, RightsVersion};
 use super::share_encode::ShareReply;
 use super::share_session::{CLOSES, OPENS, Step, check_partition};
@@ -18,41 +19,42 @@ use crate::coordinator::groups::consumer::member::Partition;
 use crate::coordinator::share::acquire::{Fetch, Source};
 use crate::coordinator::share::window::Demand;
 use crate::security::acl::Operation;
-use crate::wire::share_request::{Limits, RECORD_LIMIT, ShareRequest};
+use crate::wire::RECORD_LIMIT;
 
 /// Clients repeat at once a fetch that has only errors.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn start(services: Arc<Services>, from: Request) -> Started {
-    let started = decode_with(&from, |body| ShareRequest::decode(body, true, from.version)).map(
-        |request| -> PendingOutcome {
-            let rights = RightsVersion::of(&services.broker);
-            let (step, broker) = (Step::take(&services, &from, &request), Arc::clone(&services.broker));
-            let (limits, opens) = (
-                request.limits.filter(|_| request.epoch != CLOSES && !request.renews),
-                request.epoch == OPENS,
-            );
-            let answer = async move {
-                let reply = match (step, limits.and_then(|it| plan(&services.broker, &from, it))) {
-                    (Ok(step), Some(fetch)) => run(&services, &from, &step, fetch, opens, &rights).await,
-                    (Ok(step), None) => step.stored().await,
-                    (Err(error), _) => ShareReply::failed(error),
-                };
-                reply.encode(&services.broker, from)
+    let started = decode(&from).map(|request: ShareFetchRequest| -> PendingOutcome {
+        let rights = RightsVersion::of(&services.broker);
+        let (step, broker) = (Step::take(&services, &from, &request), Arc::clone(&services.broker));
+        let opens = request.share_session_epoch == OPENS;
+        let fetches = request.share_session_epoch != CLOSES && !request.is_renew_ack;
+        let limits = fetches.then_some(request);
+        let answer = async move {
+            let fetch = limits.and_then(|it| plan(&services.broker, &from, &it));
+            let reply = match (step, fetch) {
+                (Ok(step), Some(fetch)) => run(&services, &from, &step, fetch, opens, &rights).await,
+                (Ok(step), None) => step.stored().await,
+                (Err(error), _) => ShareReply::failed(error),
             };
-            // Other members wait for this fetch, so it runs to its end whatever its connection does.
-            Box::pin(async move { broker.env().spawn(answer).await.unwrap_or(Outcome::Close) })
-        },
-    );
+            reply.encode(&services.broker, from)
+        };
+        // Other members wait for this fetch, so it runs to its end whatever its connection does.
+        Box::pin(async move { broker.env().spawn(answer).await.unwrap_or(Outcome::Close) })
+    });
     Box::pin(std::future::ready(started))
 }
 
 /// `None` if the client wants no records, or has used up its quota.
-fn plan(broker: &Broker, from: &Request, limits: Limits) -> Option<Fetch> {
+fn plan(broker: &Broker, from: &Request, limits: &ShareFetchRequest) -> Option<Fetch> {
     let allowance = broker.fetch_allowance(&from.session.principal, &from.session.client_id)?;
     (limits.max_records > 0).then(|| Fetch {
         sources: Vec::new(),
-        demand: Demand { records: limits.max_records.into(), is_exact: limits.acquire_mode == RECORD_LIMIT },
+        demand: Demand {
+            records: limits.max_records.into(),
+            is_exact: limits.share_acquire_mode == RECORD_LIMIT,
+        },
         max_bytes: (limits.max_bytes.max(0) as usize)
             .min(broker.config().fetch_max_bytes)
             .min(allowance)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::share_fetch_request::AcknowledgementBatch;
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
 use tokio::time::Instant;
 
 use super::context::Services;
@@ -22,7 +23,6 @@ use crate::coordinator::share::reader::Reader;
 use crate::coordinator::share::session::{SessionKey, ShareSession};
 use crate::coordinator::share::window::{Acknowledgement, Acknowledgements};
 use crate::security::acl::Operation;
-use crate::wire::share_request::ShareRequest;
 
 /// The epochs of a session's first and last request.
 pub(super) const OPENS: i32 = 0;
@@ -45,19 +45,21 @@ pub(super) struct Step {
 }
 
 impl Step {
+    /// A ShareAcknowledge comes as a fetch without limits.
     pub(super) fn take(
         services: &Services,
         from: &Request,
-        request: &ShareRequest,
+        request: &ShareFetchRequest,
     ) -> Result<Self, ApiError> {
         let (Services { broker, shares, .. }, rights) =
             (services, Rights::of(&services.broker, &from.session));
-        check(broker, rights.as_ref(), request)?;
+        let is_fetch = from.api_key == ApiKey::ShareFetch;
+        check(broker, rights.as_ref(), request, is_fetch)?;
         let session = advance(services, from, request).map_err(explained)?;
         let mut applied = BTreeMap::new();
         for (partition, batches) in named(request).filter(|(_, it)| !it.is_empty()) {
             let outcome = check_partition(broker, rights.as_ref(), partition).and_then(|()| {
-                let all = parse(batches, request.renews)
+                let all = parse(batches, request.is_renew_ack)
                     .filter(|_| !applied.contains_key(&partition))
                     .ok_or(ResponseError::InvalidRequest)?;
                 let reader = session.reader(partition).ok_or(ResponseError::InvalidRecordState)?;
@@ -65,12 +67,12 @@ impl Step {
             });
             applied.insert(partition, outcome);
         }
-        if request.epoch == CLOSES {
+        if request.share_session_epoch == CLOSES {
             shares.close(&session);
-        } else if request.limits.is_some() {
+        } else if is_fetch {
             let added = Vec::from_iter(named(request).map(|(partition, _)| partition));
             let forgotten = request
-                .forgotten
+                .forgotten_topics_data
                 .iter()
                 .flat_map(|it| it.partitions.iter().map(|number| (it.topic_id, *number)));
             shares.change(&session, &added, &Vec::from_iter(forgotten)).map_err(explained)?;
@@ -92,7 +94,7 @@ impl Step {
             session,
             applied,
             until: Instant::now() + PATIENCE,
-            lock_duration: broker.share_settings(&request.group).lock_duration,
+            lock_duration: broker.share_settings(group_id(request)).lock_duration,
         })
     }
 
@@ -110,7 +112,7 @@ impl Step {
     }
 }
 
-fn named(request: &ShareRequest) -> impl Iterator<Item = (Partition, &[AcknowledgementBatch])> {
+fn named(request: &ShareFetchRequest) -> impl Iterator<Item = (Partition, &[AcknowledgementBatch])> {
     request.topics.iter().flat_map(|topic| {
         topic
             .partitions
@@ -119,38 +121,56 @@ fn named(request: &ShareRequest) -> impl Iterator<Item = (Partition, &[Acknowled
     })
 }
 
-fn check(broker: &Broker, rights: Option<&Rights>, request: &ShareRequest) -> Result<(), ApiError> {
-    share_groups::check(broker, &request.group, ResponseError::InvalidRequest)?;
-    if rights.is_some_and(|it| !it.group(Operation::Read, &request.group)) {
+/// Null counts as empty.
+fn group_id(request: &ShareFetchRequest) -> &str {
+    request.group_id.as_ref().map_or("", |id| id.as_str())
+}
+
+fn member_id(request: &ShareFetchRequest) -> &str {
+    request.member_id.as_deref().unwrap_or_default()
+}
+
+fn check(
+    broker: &Broker,
+    rights: Option<&Rights>,
+    request: &ShareFetchRequest,
+    is_fetch: bool,
+) -> Result<(), ApiError> {
+    share_groups::check(broker, group_id(request), ResponseError::InvalidRequest)?;
+    if rights.is_some_and(|it| !it.group(Operation::Read, group_id(request))) {
         return Err(ApiError::new(ResponseError::GroupAuthorizationFailed, DENIED));
     }
-    let (limits, opens) =
-        (request.limits.unwrap_or_default(), request.limits.is_some() && request.epoch == OPENS);
+    let opens = is_fetch && request.share_session_epoch == OPENS;
     let wants_records =
-        [limits.max_wait_ms, limits.min_bytes, limits.max_bytes, limits.max_records] != [0; 4];
+        [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4];
     share_groups::refuse_faults([
-        (!(1..=MAX_MEMBER_BYTES).contains(&request.member.len()), "the member id must have 1 to 36 bytes"),
+        (
+            !(1..=MAX_MEMBER_BYTES).contains(&member_id(request).len()),
+            "the member id must have 1 to 36 bytes",
+        ),
         (
             opens && named(request).any(|(_, it)| !it.is_empty()),
             "open the share session before you acknowledge",
         ),
-        (request.renews && wants_records, "a fetch that renews locks must have limits of 0"),
-        (!(0..=1).contains(&limits.acquire_mode), "the acquire mode must be 0 or 1"),
+        (request.is_renew_ack && wants_records, "a fetch that renews locks must have limits of 0"),
+        (!(0..=1).contains(&request.share_acquire_mode), "the acquire mode must be 0 or 1"),
     ])
 }
 
 fn advance(
     Services { shares, .. }: &Services,
     from: &Request,
-    request: &ShareRequest,
+    request: &ShareFetchRequest,
 ) -> Result<Arc<ShareSession>, ResponseError> {
     let key = SessionKey {
-        group: request.group.as_str().into(),
-        member: request.member.to_string(),
+        group: group_id(request).into(),
+        member: member_id(request).to_owned(),
         user: from.session.principal.to_string(),
     };
-    match request.epoch {
-        OPENS if request.limits.is_some() => shares.open(key, &from.session.client_id, from.reading.clone()),
+    match request.share_session_epoch {
+        OPENS if from.api_key == ApiKey::ShareFetch => {
+            shares.open(key, &from.session.client_id, from.reading.clone())
+        }
         OPENS => Err(ResponseError::InvalidShareSessionEpoch),
         CLOSES => shares.session(&key),
         epoch => shares.session(&key).and_then(|session| session.advance(epoch).map(|()| session)),

@@ -10,9 +10,9 @@ use kafka_protocol::messages::ApiKey;
 use self::ThrottleTime::{Absent, First, Later};
 use super::audit;
 use super::context::{Context, Services};
-use super::newest;
 use super::permissions::{self, Amendment, Checked};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
+use super::topic_ids;
 use crate::wire::guard::{
     Body, GuardError, GuardLimits, GuardReport, Schema, cluster, configs, describe, groups, log, security,
     share, topics, transactions,
@@ -65,11 +65,10 @@ fn amended<R>(mut response: R, amendment: Option<Amendment<R>>) -> R {
     response
 }
 
-/// The codec of APIs whose served versions the `kafka-protocol` crate has. The other one is [`newest`].
+/// The codec of APIs whose handlers get the request as it was sent. The other one is [`topic_ids`].
 mod usual {
     use kafka_protocol::protocol::Encodable;
 
-    pub(super) use super::super::request::decode;
     use super::{Context, Outcome, Reply};
 
     pub(super) fn prepare<Q>(_: &mut Context, _: &mut Q) {}
@@ -83,7 +82,7 @@ mod usual {
 /// it.
 macro_rules! started {
     ($codec:ident, $services:ident, $request:ident, |$context:ident, $decoded:ident| $response:expr) => {{
-        let started = $codec::decode(&$request).map(|$decoded| {
+        let started = decode(&$request).map(|$decoded| {
             let reply = Reply::to(&$request);
             let Request { session, version, permits, pace, .. } = $request;
             let mut $context = Context::new($services, session, version, permits, &pace);
@@ -128,10 +127,10 @@ macro_rules! pure {
 
 /// A handler that goes on without its client, because it logs a change.
 macro_rules! outliving {
-    ($codec:ident, |$context:ident, $decoded:ident| $response:expr) => {
+    (|$context:ident, $decoded:ident| $response:expr) => {
         |services, request| {
             let (own, session, api) = (Arc::clone(&services), Arc::clone(&request.session), request.api_key);
-            let started: Started = started!($codec, services, request, |$context, $decoded| $response);
+            let started: Started = started!(usual, services, request, |$context, $decoded| $response);
             Box::pin(started.map_ok(move |it| audit::outliving_its_connection(own, session, api, it)))
         }
     };
@@ -140,10 +139,7 @@ macro_rules! outliving {
 /// The usual handler for requests that change the cluster: the log records which client made the change.
 macro_rules! audited {
     ($api:ident) => {
-        audited!($api, usual)
-    };
-    ($api:ident, $codec:ident) => {
-        outliving!($codec, |context, decoded| {
+        outliving!(|context, decoded| {
             let (requested, before) = (Clone::clone(&decoded), context.broker().image());
             let response = super::$api::handle(&mut context, decoded).await;
             audit::log(&requested, &response, &context, &before);
@@ -208,10 +204,10 @@ pub static SERVED: &[ServedApi] = &[
         ..api(ApiKey::Produce, 3, 13, Later, &log::PRODUCE, super::produce::start)
     },
     api(ApiKey::Fetch, 4, 17, First(0), &log::FETCH, super::fetch::start),
-    api(ApiKey::ListOffsets, 1, 11, First(2), &log::LIST_OFFSETS, answer!(list_offsets, newest)),
+    api(ApiKey::ListOffsets, 1, 11, First(2), &log::LIST_OFFSETS, answer!(list_offsets)),
     api(ApiKey::Metadata, 0, 13, First(3), &cluster::METADATA, answer!(metadata)),
-    api(ApiKey::OffsetCommit, 2, 10, First(3), &groups::OFFSET_COMMIT, answer!(offset_commit, newest)),
-    api(ApiKey::OffsetFetch, 1, 10, First(3), &groups::OFFSET_FETCH, answer!(offset_fetch, newest)),
+    api(ApiKey::OffsetCommit, 2, 10, First(3), &groups::OFFSET_COMMIT, answer!(offset_commit, topic_ids)),
+    api(ApiKey::OffsetFetch, 1, 10, First(3), &groups::OFFSET_FETCH, answer!(offset_fetch, topic_ids)),
     api(ApiKey::FindCoordinator, 0, 6, First(1), &groups::FIND_COORDINATOR, answer!(find_coordinator)),
     api(ApiKey::JoinGroup, 0, 9, First(2), &groups::JOIN_GROUP, interruptible!(join_group)),
     api(ApiKey::Heartbeat, 0, 4, First(1), &groups::HEARTBEAT, answer!(heartbeat)),
@@ -220,7 +216,7 @@ pub static SERVED: &[ServedApi] = &[
     api(ApiKey::DescribeGroups, 0, 6, First(1), &groups::DESCRIBE_GROUPS, answer!(describe_groups)),
     api(ApiKey::ListGroups, 0, 5, First(1), &groups::LIST_GROUPS, answer!(list_groups)),
     api(ApiKey::SaslHandshake, 0, 1, Absent, &security::SASL_HANDSHAKE, pure!(sasl_handshake)),
-    api(ApiKey::ApiVersions, 0, 5, Later, &cluster::API_VERSIONS, answer!(api_versions, newest)),
+    api(ApiKey::ApiVersions, 0, 5, Later, &cluster::API_VERSIONS, answer!(api_versions)),
     api(ApiKey::CreateTopics, 2, 7, First(0), &topics::CREATE_TOPICS, audited!(create_topics)),
     api(ApiKey::DeleteTopics, 1, 6, First(0), &topics::DELETE_TOPICS, audited!(delete_topics)),
     api(
@@ -229,7 +225,7 @@ pub static SERVED: &[ServedApi] = &[
         2,
         First(0),
         &log::DELETE_RECORDS,
-        outliving!(usual, |context, decoded| super::delete_records::handle(&mut context, decoded).await),
+        outliving!(|context, decoded| super::delete_records::handle(&mut context, decoded).await),
     ),
     api(ApiKey::InitProducerId, 0, 5, First(0), &cluster::INIT_PRODUCER_ID, answer!(init_producer_id)),
     api(
@@ -272,7 +268,7 @@ pub static SERVED: &[ServedApi] = &[
         6,
         First(0),
         &transactions::TXN_OFFSET_COMMIT,
-        transactional!(txn_offset_commit, newest),
+        transactional!(txn_offset_commit, topic_ids),
     ),
     api(ApiKey::DescribeAcls, 1, 3, First(0), &security::DESCRIBE_ACLS, answer!(describe_acls)),
     api(ApiKey::CreateAcls, 1, 3, First(0), &security::CREATE_ACLS, audited!(create_acls)),
@@ -287,17 +283,10 @@ pub static SERVED: &[ServedApi] = &[
         &describe::ALTER_REPLICA_LOG_DIRS,
         audited!(alter_replica_log_dirs),
     ),
-    api(
-        ApiKey::DescribeLogDirs,
-        1,
-        5,
-        First(0),
-        &describe::DESCRIBE_LOG_DIRS,
-        answer!(describe_log_dirs, newest),
-    ),
+    api(ApiKey::DescribeLogDirs, 1, 5, First(0), &describe::DESCRIBE_LOG_DIRS, answer!(describe_log_dirs)),
     api(ApiKey::SaslAuthenticate, 0, 2, Absent, &security::SASL_AUTHENTICATE, pure!(sasl_authenticate)),
     api(ApiKey::CreatePartitions, 0, 3, First(0), &topics::CREATE_PARTITIONS, audited!(create_partitions)),
-    api(ApiKey::DeleteGroups, 0, 3, First(0), &groups::DELETE_GROUPS, audited!(delete_groups, newest)),
+    api(ApiKey::DeleteGroups, 0, 3, First(0), &groups::DELETE_GROUPS, audited!(delete_groups)),
     api(ApiKey::ElectLeaders, 0, 2, First(0), &describe::ELECT_LEADERS, audited!(elect_leaders)),
     api(
         ApiKey::IncrementalAlterConfigs,
@@ -494,20 +483,7 @@ mod tests {
     fn the_decoder_supports_all_served_versions() {
         for api in SERVED {
             let known = api.key.valid_versions();
-            let has_own_codec = matches!(
-                api.key,
-                ApiKey::ShareFetch
-                    | ApiKey::ShareAcknowledge
-                    | ApiKey::DescribeShareGroupOffsets
-                    | ApiKey::ListOffsets
-                    | ApiKey::OffsetCommit
-                    | ApiKey::OffsetFetch
-                    | ApiKey::ApiVersions
-                    | ApiKey::TxnOffsetCommit
-                    | ApiKey::DescribeLogDirs
-                    | ApiKey::DeleteGroups
-            );
-            assert!(known.min <= api.min && api.max <= known.max + i16::from(has_own_codec), "{:?}", api.key);
+            assert!(known.min <= api.min && api.max <= known.max, "{:?}", api.key);
             assert!(api.advertised_min <= api.min);
         }
     }

@@ -60,7 +60,7 @@ mod tests {
     fn check<T: Default + Encodable>(api: ApiKey, told: Option<T>) -> ApiKey {
         let served = served(api as i16).unwrap();
         assert_eq!(served.throttle_time == ThrottleTime::Absent, told.is_none(), "{api:?}");
-        for version in served.min..=served.max.min(api.valid_versions().max) {
+        for version in served.min..=served.max {
             let encode = |response: &T| Reply::new(api, version, 7).whole(response);
             let is_first = |told: &&T| {
                 let mut body = Vec::new();

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::context::Context;
 use super::errors;
+use super::topic_ids::TXN_OFFSETS_BY_ID_FROM;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::CoordinatorError;
 use crate::coordinator::groups::GroupCall;
@@ -21,7 +22,6 @@ use crate::coordinator::groups::committed::{CommitOffsets, InTransaction, NewOff
 use crate::coordinator::transactions::call::{Join, TransactionError};
 use crate::partition::batch::Producer;
 use crate::partition::transactions::Permission;
-use crate::wire::newest::TXN_OFFSETS_BY_ID_FROM;
 
 /// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_FROM: i16 = 4;

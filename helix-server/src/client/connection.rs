@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ShareFetchRequest, ShareFetchResponse,
-};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
 use kafka_protocol::protocol::{StrBytes, encode_request_header_into_buffer};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -20,8 +18,8 @@ use super::error::ClientError;
 use super::settings::{Login, Settings};
 use super::{login, tls};
 use crate::config::HostPort;
+use crate::wire::CLIENT_ID;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
-use crate::wire::{CLIENT_ID, share_request};
 
 /// How long a connection, with TLS and login, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -150,17 +148,6 @@ impl Connection {
         Ok(response)
     }
 
-    /// Acquires no more than `max_records`. The encoder lacks that version, whose response is unchanged.
-    pub(super) async fn fetch_exactly(
-        &mut self,
-        request: &ShareFetchRequest,
-    ) -> Result<ShareFetchResponse, ClientError> {
-        self.renew_login().await?;
-        self.version(ApiKey::ShareFetch as i16, &(2..=2))?;
-        let body = self.exchange_as(1, request, |frame| share_request::make_exact(request, frame)).await?;
-        self.decode::<ShareFetchRequest>(1, body)
-    }
-
     fn version(&self, key: i16, ours: &RangeInclusive<i16>) -> Result<i16, ClientError> {
         let served = self.about.api_keys.iter().find(|served| served.api_key == key);
         let common = served.map(|served| served.max_version.min(*ours.end())).filter(|common| {
@@ -174,20 +161,10 @@ impl Connection {
 
     /// Sends a request, and returns the response without its header.
     async fn exchange<R: Guarded>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
-        self.exchange_as(version, request, |_| ()).await
-    }
-
-    async fn exchange_as<R: Guarded>(
-        &mut self,
-        version: i16,
-        request: &R,
-        edit: impl FnOnce(&mut BytesMut),
-    ) -> Result<Bytes, ClientError> {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
-        let mut frame = encode(version, request, id)
+        let frame = encode(version, request, id)
             .map_err(|reason| ClientError::Usage(format!("the request can't be sent: {reason}")))?;
-        edit(&mut frame);
         let exchanged = timeout(RESPONSE_TIMEOUT, async {
             self.stream.write_all(&frame).await?;
             self.stream.flush().await?;

@@ -22,6 +22,7 @@ use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
+use crate::wire::RECORD_LIMIT;
 
 /// How long all leaders together wait for new records.
 const MAX_WAIT_MS: i32 = 250;
@@ -266,7 +267,8 @@ impl Session {
             Some(connection) => connection,
             None => cluster.take(self.leader).await?,
         };
-        let response = connection.fetch_exactly(&request.with_share_session_epoch(self.epoch)).await?;
+        let request = request.with_share_session_epoch(self.epoch).with_share_acquire_mode(RECORD_LIMIT);
+        let response = connection.call(&request, 2..=2).await?;
         (self.connection, self.epoch) = (Some(connection), self.epoch.checked_add(1).unwrap_or(1));
         check("reading", response.error_code, response.error_message.as_ref())?;
         Ok(response

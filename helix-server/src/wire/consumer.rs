@@ -1,5 +1,5 @@
 //! Decodes the subscriptions and assignments that consumers embed in the classic protocol. Members may send
-//! any bytes, and `kafka-protocol` would allocate whatever their lengths claim. This decoder collects no
+//! any bytes, and the lists of `kafka-protocol` would take many times their size. This decoder collects no
 //! list, so each caller bounds what it keeps.
 
 use bytes::Buf;

@@ -8,16 +8,13 @@ use kafka_protocol::messages::{
     ApiKey, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse, ShareFetchRequest,
     ShareFetchResponse, ShareGroupHeartbeatResponse,
 };
-use kafka_protocol::protocol::Decodable;
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::access_control::server::{DENIED, LOGINS, RIGHTS, Server};
 use crate::console::answered;
 use crate::program::{Cluster, assert_has, store};
-use crate::support::node::{Node, assignments, call, free_address, response, until};
-use crate::support::requests::framed;
+use crate::support::node::{Node, assignments, call, free_address, until};
 use crate::support::sharing::{self, ACCEPT, REJECT, RELEASE, Session};
 use crate::support::writer::{FEW_COORDINATORS, Writer};
 
@@ -88,11 +85,9 @@ impl Member {
     }
 
     async fn send(&mut self, request: &ShareFetchRequest) -> Result<Vec<(i64, i16)>, i16> {
-        let body = sharing::second_version(request, true);
-        self.0.write_all(&framed(ApiKey::ShareFetch, 2, &body)).await.unwrap();
-        sharing::outcome(
-            &ShareFetchResponse::decode(&mut response(&mut self.0).await.unwrap().slice(1..), 1).unwrap(),
-        )
+        let request = sharing::second_version(request.clone(), true);
+        let response: ShareFetchResponse = call(&mut self.0, ApiKey::ShareFetch, 2, &request).await;
+        sharing::outcome(&response)
     }
 
     pub(crate) async fn next(&mut self, max_records: i32) -> Vec<(i64, i16)> {

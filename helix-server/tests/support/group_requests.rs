@@ -21,8 +21,8 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
-use super::newest::ID_SIZED;
 use super::requests::{encoded, name};
 
 /// The body of a sample request; `None` for other APIs.
@@ -65,7 +65,10 @@ fn offset_commit(version: i16) -> OffsetCommitRequest {
     let partition = tags!(partition, flexible);
     let partitions = vec![partition.clone(), partition.with_committed_metadata(None)];
     let topic = tags!(
-        OffsetCommitRequestTopic::default().with_name(name(ID_SIZED)).with_partitions(partitions),
+        OffsetCommitRequestTopic::default()
+            .with_name(name("topic"))
+            .with_topic_id(Uuid::max())
+            .with_partitions(partitions),
         flexible
     );
     let mut request = OffsetCommitRequest::default()
@@ -90,7 +93,10 @@ fn offset_fetch(version: i16) -> OffsetFetchRequest {
     }
     if version >= 8 {
         let topic = tags!(
-            OffsetFetchRequestTopics::default().with_name(name(ID_SIZED)).with_partition_indexes(vec![1, 2]),
+            OffsetFetchRequestTopics::default()
+                .with_name(name("topic"))
+                .with_topic_id(Uuid::max())
+                .with_partition_indexes(vec![1, 2]),
             flexible
         );
         let mut one = OffsetFetchRequestGroup::default()

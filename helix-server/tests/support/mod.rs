@@ -8,7 +8,6 @@ pub(crate) mod authority;
 pub(crate) mod copies;
 pub(crate) mod http;
 pub(crate) mod logins;
-pub(crate) mod newest;
 pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod provider;

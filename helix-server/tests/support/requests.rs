@@ -5,7 +5,6 @@ use bytes::{Bytes, BytesMut};
 use helix_server::api::table::{SERVED, check, with_valid_texts};
 use helix_server::wire::frame::head_version;
 use helix_server::wire::guard::GuardLimits;
-use helix_server::wire::share_request::ShareRequest;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -40,11 +39,12 @@ use kafka_protocol::messages::{
     JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
     ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, ProducerId,
-    RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest, SyncGroupRequest, TopicName, TransactionalId, TxnOffsetCommitRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest, alter_configs_request,
-    describe_producers_request, describe_quorum_request, describe_topic_partitions_request,
-    elect_leaders_request, incremental_alter_configs_request, update_features_request,
+    RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest, TopicName, TransactionalId,
+    TxnOffsetCommitRequest, UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest,
+    alter_configs_request, describe_producers_request, describe_quorum_request,
+    describe_topic_partitions_request, elect_leaders_request, incremental_alter_configs_request,
+    update_features_request,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
@@ -82,20 +82,9 @@ macro_rules! tags {
     }};
 }
 
-/// Whether the decoder lacks this version, whose requests have the layout of the one before or a decoder in
-/// `wire::newest`.
-fn is_newest(key: ApiKey, version: i16) -> bool {
-    let is_share =
-        matches!(key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets);
-    version > super::newest::last_known(key) && !is_share
-}
-
 /// The body of a sample request.
 pub(crate) fn sample(key: ApiKey, version: i16) -> Bytes {
     match key {
-        ApiKey::ApiVersions if version >= 5 => greeting(Some("cluster"), 1),
-        // In the newest version, the name of the samples' topic is read as an id.
-        _ if is_newest(key, version) => sample(key, version - 1),
         ApiKey::Produce => encoded(&produce(version), version),
         ApiKey::Fetch => encoded(&fetch(version), version),
         ApiKey::ListOffsets => encoded(&list_offsets(version), version),
@@ -262,13 +251,11 @@ pub(crate) fn api_versions(version: i16) -> ApiVersionsRequest {
         request.client_software_name = StrBytes::from_static_str("client");
         request.client_software_version = StrBytes::from_static_str("1.2");
     }
+    if version >= 5 {
+        request.cluster_id = Some(StrBytes::from_static_str("cluster"));
+        request.node_id = 1;
+    }
     tags!(request, version >= 3)
-}
-
-/// The body of ApiVersions version 5 from a client that expects this node.
-pub(crate) fn greeting(cluster_id: Option<&str>, node_id: i32) -> Bytes {
-    let cluster = cluster_id.map_or(vec![0], |id| [&[id.len() as u8 + 1], id.as_bytes()].concat());
-    [b"\x07client\x041.2", &cluster[..], &node_id.to_be_bytes(), &[0]].concat().into()
 }
 
 fn create_topics(version: i16) -> CreateTopicsRequest {
@@ -542,10 +529,6 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
     }
     let bytes = &mut body;
     let decoded = match key {
-        ApiKey::ListOffsets | ApiKey::DescribeLogDirs | ApiKey::DeleteGroups if is_newest(key, version) => {
-            return decode(key, version - 1, body);
-        }
-        _ if is_newest(key, version) => helix_server::wire::newest::skip_request(key, bytes),
         ApiKey::Produce => run::<ProduceRequest>(bytes, version),
         ApiKey::Fetch => run::<FetchRequest>(bytes, version),
         ApiKey::ListOffsets => run::<ListOffsetsRequest>(bytes, version),
@@ -568,10 +551,9 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
         ApiKey::DescribeGroups => run::<DescribeGroupsRequest>(bytes, version),
         ApiKey::ConsumerGroupHeartbeat => run::<ConsumerGroupHeartbeatRequest>(bytes, version),
         ApiKey::ConsumerGroupDescribe => run::<ConsumerGroupDescribeRequest>(bytes, version),
-        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
-            ShareRequest::decode(bytes, key == ApiKey::ShareFetch, version).is_ok()
-        }
-        ApiKey::DescribeShareGroupOffsets => run::<DescribeShareGroupOffsetsRequest>(bytes, 0),
+        ApiKey::ShareFetch => run::<ShareFetchRequest>(bytes, version),
+        ApiKey::ShareAcknowledge => run::<ShareAcknowledgeRequest>(bytes, version),
+        ApiKey::DescribeShareGroupOffsets => run::<DescribeShareGroupOffsetsRequest>(bytes, version),
         ApiKey::ShareGroupHeartbeat => run::<ShareGroupHeartbeatRequest>(bytes, version),
         ApiKey::ShareGroupDescribe => run::<ShareGroupDescribeRequest>(bytes, version),
         ApiKey::AlterShareGroupOffsets => run::<AlterShareGroupOffsetsRequest>(bytes, version),

@@ -35,7 +35,8 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
                 ]),
                 true
             );
-            if version == 1 { encoded(&request, 1) } else { sharing::second_version(&request, true) }
+            let is_second = version >= 2;
+            encoded(&request.with_share_acquire_mode(is_second.into()).with_is_renew_ack(is_second), version)
         }
         ApiKey::ShareAcknowledge => {
             let batches = vec![AcknowledgementBatch::default().with_acknowledge_types(vec![1, 2]); 2];
@@ -45,10 +46,8 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
                         .with_acknowledgement_batches(batches);
                     2
                 ]);
-            let body =
-                encoded(&tags!(ShareAcknowledgeRequest::default().with_topics(vec![topic; 2]), true), 1);
-            // The flag for renewals follows two empty texts and the epoch.
-            [&body[..6], &[1][..version as usize - 1], &body[6..]].concat().into()
+            let request = ShareAcknowledgeRequest::default().with_is_renew_ack(version >= 2);
+            encoded(&tags!(request.with_topics(vec![topic; 2]), true), version)
         }
         ApiKey::DescribeShareGroupOffsets => {
             let mut request = tags!(sharing::starts(), true);
@@ -57,7 +56,7 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
                     Described::default().with_topic_name(name("topic")).with_partitions(vec![0, 1]);
                     2
                 ]);
-            encoded(&request, 0)
+            encoded(&request, version)
         }
         ApiKey::AlterShareGroupOffsets => {
             let topic = Altered::default()

@@ -1,13 +1,11 @@
 //! The requests of the members of a share group.
 
-use bytes::Bytes;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Described;
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, GroupId, ShareFetchRequest, ShareFetchResponse,
     ShareGroupHeartbeatRequest, TopicName,
 };
-use kafka_protocol::protocol::Encodable;
 use uuid::Uuid;
 
 pub(crate) const GROUP: &str = "workers";
@@ -70,13 +68,10 @@ impl Session {
     }
 }
 
-/// The encoder lacks it. A request without limits may renew.
-pub(crate) fn second_version(request: &ShareFetchRequest, is_exact: bool) -> Bytes {
-    let mut body = Vec::new();
-    request.encode(&mut body, 1).expect("the request fits its version");
-    let (head, rest) =
-        body.split_at(2 + GROUP.len() + request.member_id.as_ref().map_or(0, |it| it.len()) + 6 * 4);
-    [head, &[is_exact.into(), (request.max_records == 0).into()], rest].concat().into()
+/// Adds the fields of version 2. A request without limits may renew.
+pub(crate) fn second_version(request: ShareFetchRequest, is_exact: bool) -> ShareFetchRequest {
+    let renews = request.max_records == 0;
+    request.with_share_acquire_mode(is_exact.into()).with_is_renew_ack(renews)
 }
 
 /// The acquired offsets with their delivery counts, or the first error.

@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, EndTxnRequest, GroupId, TransactionalId,
     TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
+use uuid::Uuid;
 
-use super::newest::ID_SIZED;
 use super::requests::{encoded, name};
 
 /// The body of a sample request; `None` for other APIs.
@@ -44,8 +44,10 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
             let partition =
                 tags!(TxnOffsetCommitRequestPartition::default().with_committed_offset(5), flexible);
             let partitions = vec![partition.clone(), partition.with_committed_metadata(None)];
-            let topic =
-                TxnOffsetCommitRequestTopic::default().with_name(name(ID_SIZED)).with_partitions(partitions);
+            let topic = TxnOffsetCommitRequestTopic::default()
+                .with_name(name("topic"))
+                .with_topic_id(Uuid::max())
+                .with_partitions(partitions);
             let request = TxnOffsetCommitRequest::default()
                 .with_transactional_id(id)
                 .with_group_id(GroupId("group".into()));

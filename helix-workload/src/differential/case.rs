@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Request};
 
-use super::newest;
+use super::topic_ids;
 use super::value::Value;
 use super::variables::{MissingVariable, Variables};
 use crate::wire;
@@ -145,28 +145,9 @@ impl Case {
         self
     }
 
-    /// Sends the request in a version that the library lacks, which inserts `fields` at a position of the
-    /// body. The response is still decoded in the earlier version.
-    pub(super) fn in_next_version(self, at: usize, fields: Vec<u8>) -> Self {
-        let earlier = self.encode;
-        let encode: Encode = Box::new(move |vars, body| {
-            earlier(vars, body)?;
-            let rest = body.split_off(at);
-            body.put(&fields[..]);
-            body.put(rest);
-            Ok(())
-        });
-        Self { version: self.version + 1, encode, ..self }
-    }
-
     /// Waits first, for background work that no response shows.
     pub(super) fn after(self, pause: Duration) -> Self {
         Self { pause, ..self }
-    }
-
-    /// Decodes the response without the library.
-    pub(super) fn decoded_by(self, decode: Decode) -> Self {
-        Self { decode, ..self }
     }
 
     /// Encodes the request.
@@ -186,27 +167,21 @@ impl Case {
     pub(super) fn decode_response(&self, mut bytes: Bytes) -> Result<Value, String> {
         ResponseHeader::decode(&mut bytes, self.api.response_header_version(self.response_version))
             .map_err(|error| format!("can't decode the response header: {error:#}"))?;
-        let last_known = self.api.valid_versions().max;
-        let newest = (self.response_version > last_known).then(|| newest::response(self.api, &mut bytes));
-        let response = match newest.flatten() {
-            Some(decoded) => decoded.map_err(|error| format!("can't decode the response: {error}"))?,
-            None => (self.decode)(&mut bytes, self.response_version.min(last_known))?,
-        };
+        let response = (self.decode)(&mut bytes, self.response_version)?;
         if bytes.is_empty() { Ok(response) } else { Err(format!("{} bytes after the response", bytes.len())) }
     }
 }
 
 /// A case that sends a request and receives the response.
-pub(super) fn call<R: Request + 'static>(name: &str, version: i16, request: R) -> Case
+pub(super) fn call<R: Request + Clone + 'static>(name: &str, version: i16, request: R) -> Case
 where
     R::Response: fmt::Debug,
 {
-    let encode: Encode = Box::new(move |vars, buffer| encode_body(&request, buffer, version, vars));
-    Case::new::<R>(name, version, Exchange::Call, encode)
+    call_with(name, version, move |_| Ok(request.clone()))
 }
 
 /// The same for a request that contains values of earlier responses.
-pub(super) fn call_with<R: Request>(
+pub(super) fn call_with<R: Request + 'static>(
     name: &str,
     version: i16,
     request: impl Fn(&Variables) -> Result<R, MissingVariable> + 'static,
@@ -214,7 +189,11 @@ pub(super) fn call_with<R: Request>(
 where
     R::Response: fmt::Debug,
 {
-    let encode: Encode = Box::new(move |vars, buffer| encode_body(&request(vars)?, buffer, version, vars));
+    let encode: Encode = Box::new(move |vars, buffer| {
+        let mut request = request(vars)?;
+        topic_ids::add(&mut request, vars);
+        request.encode(buffer, version).map_err(|error| RequestError::Encode(format!("{error:#}")))
+    });
     Case::new::<R>(name, version, Exchange::Call, encode)
 }
 
@@ -238,26 +217,7 @@ where
     Case::new::<R>(name, version, Exchange::ReceiveOnly, Box::new(|_, _| Ok(()))).on(connection)
 }
 
-fn encode_body<R: Request>(
-    request: &R,
-    buffer: &mut BytesMut,
-    version: i16,
-    vars: &Variables,
-) -> Result<(), RequestError> {
-    let known = version.min(R::VERSIONS.max);
-    request.encode(buffer, known).map_err(|error| RequestError::Encode(format!("{error:#}")))?;
-    match ApiKey::try_from(R::KEY) {
-        Ok(api) if version > known => {
-            newest::upgrade(api, buffer, vars).map_err(|error| RequestError::Encode(error.to_string()))
-        }
-        _ => Ok(()),
-    }
-}
-
-pub(super) fn decode_body<T: Decodable + fmt::Debug>(
-    bytes: &mut Bytes,
-    version: i16,
-) -> Result<Value, String> {
+fn decode_body<T: Decodable + fmt::Debug>(bytes: &mut Bytes, version: i16) -> Result<Value, String> {
     let response =
         T::decode(bytes, version).map_err(|error| format!("can't decode the response: {error:#}"))?;
     Value::from_debug(&format!("{response:?}"))

@@ -12,11 +12,10 @@ mod case;
 mod diff;
 mod difference;
 mod explain;
-mod layout;
 mod mask;
-mod newest;
 mod report;
 mod script;
+mod topic_ids;
 mod value;
 mod variables;
 

@@ -20,10 +20,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::super::rights::Rights;
+use super::super::topic_ids::OFFSETS_BY_ID_FROM;
 use super::{Checked, Restricted, is_unknown_id, take};
 use crate::ordered::CollectOrdered;
 use crate::security::acl::{Operation, ResourceKind};
-use crate::wire::newest::OFFSETS_BY_ID_FROM;
 
 impl Restricted for OffsetCommitRequest {
     type Response = OffsetCommitResponse;

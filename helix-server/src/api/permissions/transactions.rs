@@ -14,10 +14,10 @@ use kafka_protocol::messages::{
 
 use super::super::divisible::Divisible;
 use super::super::rights::Rights;
+use super::super::topic_ids::TXN_OFFSETS_BY_ID_FROM;
 use super::super::{add_partitions_to_txn, txn_offset_commit};
 use super::{Checked, Restricted, is_unknown_id, take};
 use crate::security::acl::{Operation, ResourceKind};
-use crate::wire::newest::TXN_OFFSETS_BY_ID_FROM;
 
 fn may_write(rights: &Rights, id: &str) -> bool {
     rights.may(Operation::Write, ResourceKind::TransactionalId, id)

@@ -1,10 +1,10 @@
 //! The guard checks each request and each response before the decoder.
 //!
-//! The decoder (`kafka-protocol`) allocates whatever array length a client claims before it reads the first
-//! element. So twelve bytes can request 154 GB and abort the process. The guard therefore walks the request
-//! by its schema first. It checks that every length fits into the bytes that have arrived, and that the
-//! decoder will not allocate more than a limit. A schema is data (see `schema.rs`); the table of APIs names
-//! one for each.
+//! The decoder (`kafka-protocol`) only requires one byte for each element that an array claims, and then
+//! allocates them all. An element can take a hundred times that, so a few large requests could abort the
+//! process. The guard therefore walks the request by its schema first. It checks that every length fits into
+//! the bytes that have arrived, and that the decoder will not allocate more than a limit. A schema is data
+//! (see `schema.rs`); the table of APIs names one for each.
 
 pub(crate) mod cluster;
 pub(crate) mod configs;

@@ -109,7 +109,9 @@ pub(super) const fn text(name: &'static str) -> Field {
 
 /// An array of topics that are sent as ids. Each is decoded into a value of type `T`, and gets a name.
 pub(super) const fn topics_by_id<T>(element: &'static Kind) -> Field {
-    array::<(T, crate::wire::newest::IdName)>("topics", element)
+    /// The memory of the name for an unknown id, with its reference count.
+    type Name = [u8; 128];
+    array::<(T, Name)>("topics", element)
 }
 
 /// The name of a topic in a response. Readers copy it for each partition.

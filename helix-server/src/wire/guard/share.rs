@@ -10,6 +10,7 @@ use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as OffsetsGroup,
     DescribeShareGroupOffsetsRequestTopic as OffsetsTopic,
 };
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition as OffsetsPartition;
 use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
@@ -112,7 +113,7 @@ const OFFSETS_GROUP: Schema = Schema::new(
 
 const OFFSETS_TOPIC: Schema = Schema::new(
     "Topic",
-    &[topic("topic_name"), answered_array::<i32, [i64; 8]>("partitions", &Kind::Fixed(4))],
+    &[topic("topic_name"), answered_array::<i32, OffsetsPartition>("partitions", &Kind::Fixed(4))],
 );
 
 pub(crate) const ALTER_OFFSETS: Schema = Schema::new(

@@ -10,7 +10,7 @@ fn check(api_key: ApiKey, version: i16, body: &[u8]) -> Result<GuardReport, Guar
 }
 
 #[test]
-fn the_request_that_kills_the_decoder_is_refused() {
+fn an_array_longer_than_its_request_is_refused() {
     // Metadata version 1: an array of 2^31 - 1 topics in 4 bytes.
     let refused = check(ApiKey::Metadata, 1, &i32::MAX.to_be_bytes());
     assert_eq!(refused, Err(GuardError::Truncated { field: "topics" }));

@@ -71,7 +71,7 @@ pub(crate) const TXN_OFFSET_COMMIT: Schema = Schema::new(
         text("group_id"),
         int64("producer_id"),
         int16("producer_epoch"),
-        int32("generation_id").since(3),
+        int32("generation_id_or_member_epoch").since(3),
         text("member_id").since(3),
         text("group_instance_id").nullable().since(3),
         array::<TxnOffsetCommitRequestTopic>("topics", &Kind::Struct(&COMMIT_TOPIC)).until(5),

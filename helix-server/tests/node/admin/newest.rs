@@ -6,35 +6,21 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    ApiVersionsResponse, DeleteGroupsRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
-    MetadataResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ApiVersionsRequest, DeleteGroupsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    TxnOffsetCommitRequest,
 };
-use kafka_protocol::protocol::Decodable;
-use tokio::io::AsyncWriteExt;
+use kafka_protocol::protocol::Request;
 use uuid::Uuid;
 
 use super::*;
-use crate::support::newest::{ID_SIZED, last_known, with_id, without_id};
-use crate::support::node::{response, within};
-use crate::support::requests::{encoded, framed, greeting};
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 const REBOOTSTRAP_REQUIRED: i16 = 129;
 
-fn decoded<T: Decodable>(key: ApiKey, mut body: Bytes) -> T {
-    let response = T::decode(&mut body, last_known(key)).unwrap();
-    assert_eq!(body.len(), 0, "{key:?}: bytes are left");
-    response
-}
-
 impl Client {
-    /// Sends a request of the version after the crate's last one, and returns the body of the response.
-    async fn call_newest(&mut self, key: ApiKey, body: &Bytes) -> Bytes {
-        let version = last_known(key) + 1;
-        self.connection.write_all(&framed(key, version, body)).await.unwrap();
-        let body = within("a response", response(&mut self.connection)).await.expect("a response");
-        body.slice(usize::from(key != ApiKey::ApiVersions)..)
+    async fn call_in<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
+        call(&mut self.connection, ApiKey::try_from(Q::KEY).unwrap(), version, request).await
     }
 
     async fn new_topic_id(&mut self) -> Uuid {
@@ -46,28 +32,25 @@ impl Client {
     }
 
     async fn commit_by_id(&mut self, id: Uuid, offset: i64) -> i16 {
-        let key = ApiKey::OffsetCommit;
         let topic = OffsetCommitRequestTopic::default()
-            .with_name(TopicName(text(ID_SIZED)))
+            .with_topic_id(id)
             .with_partitions(vec![OffsetCommitRequestPartition::default().with_committed_offset(offset)]);
         let request =
             OffsetCommitRequest::default().with_group_id(GroupId(text("g"))).with_topics(vec![topic]);
-        let body = self.call_newest(key, &with_id(key, &request, id)).await;
-        decoded::<OffsetCommitResponse>(key, without_id(&body, id)).topics[0].partitions[0].error_code
+        let topic = self.call_in(10, &request).await.topics.remove(0);
+        assert_eq!(topic.topic_id, id);
+        topic.partitions[0].error_code
     }
 
     /// The error code and the offset of each partition in the response.
     async fn offsets_by_id(&mut self, id: Uuid, lists_all: bool) -> Vec<(i16, i64)> {
-        let key = ApiKey::OffsetFetch;
-        let topic = OffsetFetchRequestTopics::default()
-            .with_name(TopicName(text(ID_SIZED)))
-            .with_partition_indexes(vec![0]);
+        let topic = OffsetFetchRequestTopics::default().with_topic_id(id).with_partition_indexes(vec![0]);
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(GroupId(text("g")))
             .with_topics((!lists_all).then(|| vec![topic]));
         let request = OffsetFetchRequest::default().with_groups(vec![group]);
-        let body = self.call_newest(key, &with_id(key, &request, id)).await;
-        let response: OffsetFetchResponse = decoded(key, without_id(&body, id));
+        let response = self.call_in(10, &request).await;
+        assert!(response.groups[0].topics.iter().all(|topic| topic.topic_id == id), "{response:?}");
         let partitions = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
         partitions.map(|it| (it.error_code, it.committed_offset)).collect()
     }
@@ -93,17 +76,15 @@ async fn offsets_by_id_never_reach_a_recreated_topic() {
     let new = client.new_topic_id().await;
 
     assert_eq!(client.commit_by_id(old, 5).await, UNKNOWN_TOPIC_ID);
-    let key = ApiKey::TxnOffsetCommit;
     let topic = TxnOffsetCommitRequestTopic::default()
-        .with_name(TopicName(text(ID_SIZED)))
+        .with_topic_id(old)
         .with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
     let request = TxnOffsetCommitRequest::default()
         .with_transactional_id(text("x").into())
         .with_group_id(GroupId(text("g")))
         .with_topics(vec![topic]);
-    let body = client.call_newest(key, &with_id(key, &request, old)).await;
-    let response: TxnOffsetCommitResponse = decoded(key, without_id(&body, old));
-    assert_eq!(response.topics[0].partitions[0].error_code, UNKNOWN_TOPIC_ID);
+    let topic = client.call_in(6, &request).await.topics.remove(0);
+    assert_eq!((topic.topic_id, topic.partitions[0].error_code), (old, UNKNOWN_TOPIC_ID));
 
     assert_eq!(client.offsets_by_id(old, false).await, [(UNKNOWN_TOPIC_ID, -1)]);
     assert_eq!(client.offsets_by_id(new, false).await, [(NONE, -1)]);
@@ -111,8 +92,8 @@ async fn offsets_by_id_never_reach_a_recreated_topic() {
     assert_eq!(client.commit_by_id(new, 1).await, NONE);
 
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("g"))]);
-    let body = client.call_newest(ApiKey::DeleteGroups, &encoded(&delete, 2)).await;
-    assert_eq!(body[4..], [2, 2, b'g', 0, 0, 0, 0, 0], "one group, with neither an error nor a message");
+    let deleted = client.call_in(3, &delete).await.results.remove(0);
+    assert_eq!((deleted.error_code, deleted.error_message), (NONE, None));
     node.end().await;
 }
 
@@ -132,20 +113,22 @@ async fn a_client_that_expects_another_node_has_to_bootstrap_again() {
         (cluster, -1, INVALID_REQUEST),
         (None, id, INVALID_REQUEST),
     ] {
-        let body = client.call_newest(ApiKey::ApiVersions, &greeting(cluster, id)).await;
-        let response: ApiVersionsResponse = decoded(ApiKey::ApiVersions, body);
-        assert_eq!(response.error_code, expected, "{cluster:?} {id}");
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("client"))
+            .with_client_software_version(text("1.2"))
+            .with_cluster_id(cluster.map(|it| it.to_owned().into()))
+            .with_node_id(id);
+        assert_eq!(client.call_in(5, &request).await.error_code, expected, "{cluster:?} {id}");
     }
     node.end().await;
 }
 
 #[tokio::test]
 async fn a_directory_tells_whether_it_is_cordoned() {
-    for (setting, expected) in [("cordoned.log.dirs=", 0), ("cordoned.log.dirs=*", 1)] {
+    for (setting, expected) in [("cordoned.log.dirs=", false), ("cordoned.log.dirs=*", true)] {
         let node = Node::alone(&[setting]);
-        let request = encoded(&DescribeLogDirsRequest::default(), 4);
-        let body = Client::of(&node).await.call_newest(ApiKey::DescribeLogDirs, &request).await;
-        assert_eq!(body[body.len() - 3..], [expected, 0, 0], "{setting}");
+        let response = Client::of(&node).await.call_in(5, &DescribeLogDirsRequest::default()).await;
+        assert_eq!(response.results[0].is_cordoned, expected, "{setting}");
         node.end().await;
     }
 }
@@ -159,9 +142,7 @@ async fn a_topic_without_tiering_has_no_pending_upload() {
     let topic = ListOffsetsTopic::default()
         .with_name(TopicName(text("t")))
         .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(-6)]);
-    let request = encoded(&ListOffsetsRequest::default().with_topics(vec![topic]), 10);
-    let response: ListOffsetsResponse =
-        decoded(ApiKey::ListOffsets, client.call_newest(ApiKey::ListOffsets, &request).await);
+    let response = client.call_in(11, &ListOffsetsRequest::default().with_topics(vec![topic])).await;
     let found = &response.topics[0].partitions[0];
     assert_eq!((found.error_code, found.offset), (NONE, -1));
     node.end().await;

@@ -87,7 +87,7 @@ impl Client {
             .with_request_api_key(Q::KEY)
             .with_request_api_version(version)
             .with_client_id(Some(self.id.clone().into()));
-        let body = encoded(request, version.min(Q::VERSIONS.max));
+        let body = encoded(request, version);
         let frame = [encoded(&header, Q::header_version(version)), body].concat();
         self.connection.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).await.unwrap();
     }
@@ -95,7 +95,7 @@ impl Client {
     pub(super) async fn receive<Q: Request>(&mut self, version: i16) -> Q::Response {
         let mut body = within("a response", response(&mut self.connection)).await.expect("a response");
         body.advance(Q::Response::header_version(version) as usize); // no tagged fields
-        Q::Response::decode(&mut body, version.min(Q::VERSIONS.max)).unwrap()
+        Q::Response::decode(&mut body, version).unwrap()
     }
 
     pub(super) async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {

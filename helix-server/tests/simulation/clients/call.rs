@@ -19,7 +19,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
-use super::newest;
 use super::stream::Stream;
 use crate::network::Place;
 use crate::process::Process;
@@ -189,20 +188,10 @@ impl Connection {
     ) -> Option<PendingResponse<T>> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).expect("the request fits its version");
-        self.send_body(key, version, body.freeze()).await
-    }
-
-    /// A response of a version that the decoder lacks must have the fields of its newest.
-    pub(crate) async fn send_body<T: Decodable + Send + 'static>(
-        &self,
-        key: ApiKey,
-        version: i16,
-        body: Bytes,
-    ) -> Option<PendingResponse<T>> {
         self.nodes.calls.fetch_add(1, Ordering::Relaxed);
         // The delay of the request.
         tokio::time::sleep(self.nodes.delay()).await;
-        let response = self.while_it_lives(self.start(key, version, body)).await??;
+        let response = self.while_it_lives(self.start(key, version, body.freeze())).await??;
         let (nodes, endpoint, port) = (self.nodes.clone(), self.endpoint.clone(), Arc::clone(&self.port));
         Some(Box::pin(async move {
             let response = while_it_lives(&endpoint, &port, response).await??;
@@ -276,12 +265,7 @@ fn decode<T: Decodable>(key: ApiKey, version: i16, mut bytes: Bytes) -> T {
     if key.response_header_version(version) >= 1 {
         bytes.advance(1);
     }
-    if key == ApiKey::OffsetCommit && version > newest::last_known(key) {
-        // The id of the only topic follows the throttle time and the count of topics.
-        bytes = newest::without_id(&bytes, Uuid::from_slice(&bytes[5..21]).expect("it has 16 bytes"));
-    }
-    T::decode(&mut bytes, version.min(newest::last_known(key)))
-        .expect("nodes respond in the version of the request")
+    T::decode(&mut bytes, version).expect("nodes respond in the version of the request")
 }
 
 pub(crate) fn topic_name(name: &str) -> TopicName {

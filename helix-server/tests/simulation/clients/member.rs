@@ -32,7 +32,6 @@ use rand::RngExt;
 
 use super::admin;
 use super::call::{Connection, Nodes, topic_name};
-use super::newest::{ID_SIZED, with_id};
 use super::offsets::Offsets;
 
 /// The topic with the groups.
@@ -291,9 +290,8 @@ impl Member {
         mut request: OffsetCommitRequest,
         id: uuid::Uuid,
     ) -> Option<OffsetCommitResponse> {
-        request.topics[0].name = topic_name(ID_SIZED);
-        let body = with_id(ApiKey::OffsetCommit, &request, id);
-        self.coordinator.as_ref()?.send_body(ApiKey::OffsetCommit, COMMIT_BY_ID_VERSION, body).await?.await
+        request.topics[0].topic_id = id;
+        self.coordinator.as_ref()?.ask(ApiKey::OffsetCommit, COMMIT_BY_ID_VERSION, &request).await
     }
 
     /// Fetches the committed offsets by partition; -1 if there is none.

@@ -20,8 +20,6 @@ pub(crate) mod mirror;
 mod mirror_offsets;
 pub(crate) mod mover;
 pub(crate) mod newcomers;
-#[path = "../../support/newest.rs"]
-mod newest;
 pub(crate) mod offsets;
 pub(crate) mod orderly;
 pub(crate) mod outputs;

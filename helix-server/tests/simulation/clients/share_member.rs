@@ -47,8 +47,8 @@ impl Member {
         acknowledged: &[(i64, i8)],
         max_records: i32,
     ) -> Option<Vec<(i64, i16)>> {
-        let body = sharing::second_version(&self.session.fetch(acknowledged, max_records), self.is_exact);
-        let outcome = sharing::outcome(&self.leader.send_body(ApiKey::ShareFetch, 2, body).await?.await?);
+        let request = sharing::second_version(self.session.fetch(acknowledged, max_records), self.is_exact);
+        let outcome = sharing::outcome(&self.leader.ask(ApiKey::ShareFetch, 2, &request).await?);
         outcome.inspect_err(|code| tracing::debug!(code, self.session.member, "share fetch failed")).ok()
     }
 }

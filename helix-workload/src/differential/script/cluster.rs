@@ -38,14 +38,13 @@ pub(super) fn api_versions(version: i16, _: &Timestamps) -> Vec<Case> {
         call("name ending with a dash", version, named("client-", "1")),
     ];
     if version >= EXPECTED_NODE_FROM {
-        let expecting = |what, cluster: &[u8], node: i32| {
-            let body = [b"\x02c\x021", cluster, &node.to_be_bytes(), &[0]].concat();
-            call_bytes::<ApiVersionsRequest>(what, version, body)
+        let expecting = |what, cluster: Option<&str>, node: i32| {
+            call(what, version, named("c", "1").with_cluster_id(cluster.map(text)).with_node_id(node))
         };
         cases.extend([
-            expecting("another cluster", b"\x06other", 1),
-            expecting("a cluster without a node", b"\x06other", -1),
-            expecting("a node without a cluster", b"\0", 1),
+            expecting("another cluster", Some("other"), 1),
+            expecting("a cluster without a node", Some("other"), -1),
+            expecting("a node without a cluster", None, 1),
         ]);
     }
     cases

@@ -47,7 +47,11 @@ impl Classic {
     }
 
     /// A step whose request is made from the version, the group's id, the generation and the member's id.
-    fn step<R: Request>(&self, what: &str, request: impl Fn(i16, &str, i32, StrBytes) -> R + 'static) -> Case
+    fn step<R: Request + 'static>(
+        &self,
+        what: &str,
+        request: impl Fn(i16, &str, i32, StrBytes) -> R + 'static,
+    ) -> Case
     where
         R::Response: fmt::Debug,
     {

@@ -1,7 +1,6 @@
 //! Share groups (KIP-932). The cases come in scenes, each with its own group.
 
 mod groups;
-mod newer;
 mod records;
 mod steps;
 

@@ -12,7 +12,6 @@ use kafka_protocol::messages::{
 
 use super::super::super::case::{Case, call, call_with};
 use super::super::common::{group, in_scene, text, then, topic, unknown_id};
-use super::newer;
 
 /// Has one partition, with two batches of five records. Some clients lack rights on it.
 pub(super) const JOBS: &str = "guarded-jobs";
@@ -63,7 +62,7 @@ pub(super) struct Member {
     pub(super) partition: (&'static str, i32),
     pub(super) max_records: i32,
     max_wait_ms: i32,
-    pub(super) mode: u8,
+    pub(super) mode: i8,
     pub(super) renews: bool,
     /// Whether a fetch removes the partition from the session.
     pub(super) forgets: bool,
@@ -139,20 +138,18 @@ impl Member {
         let (this, (name, number)) = (self.clone(), self.partition);
         let partition = acknowledge::AcknowledgePartition::default().with_partition_index(number);
         let partitions = vec![partition.with_acknowledgement_batches(batches.collect())];
-        let case = call_with(&format!("{} {what}", self.id), 1, move |vars| {
+        let version = self.version(ApiKey::ShareAcknowledge);
+        let case = call_with(&format!("{} {what}", self.id), version, move |vars| {
             let id = vars.id(&format!("id of {name}")).unwrap_or(unknown_id());
             let topic = acknowledge::AcknowledgeTopic::default().with_topic_id(id);
             Ok(ShareAcknowledgeRequest::default()
                 .with_group_id(Some(group(&this.group)))
                 .with_member_id(Some(text(this.id)))
                 .with_share_session_epoch(epoch)
+                .with_is_renew_ack(this.renews && version >= MODES_FROM)
                 .with_topics(vec![topic.with_partitions(partitions.clone())]))
         });
-        if self.tested != (ApiKey::ShareAcknowledge, MODES_FROM) {
-            return case.on(self.id);
-        }
-        let case = case.in_next_version(self.after_numbers(1), vec![self.renews.into()]);
-        case.decoded_by(newer::acknowledged).on(self.id)
+        case.on(self.id)
     }
 
     pub(super) fn fetch(&self, what: &str, epoch: i32, batches: Batches) -> Case {
@@ -163,17 +160,20 @@ impl Member {
         let (this, (name, number)) = (self.clone(), self.partition);
         let partition = fetch::FetchPartition::default().with_partition_index(number);
         let partitions = vec![partition.with_acknowledgement_batches(batches.collect())];
-        let case = call_with(&format!("{} {what}", self.id), 1, move |vars| {
+        let version = self.version(ApiKey::ShareFetch);
+        let case = call_with(&format!("{} {what}", self.id), version, move |vars| {
             let id = vars.id(&format!("id of {name}")).unwrap_or(unknown_id());
             let limit = |value| if this.max_records == 0 { 0 } else { value };
             let request = ShareFetchRequest::default()
                 .with_group_id(Some(group(&this.group)))
                 .with_member_id(Some(text(this.id)))
                 .with_share_session_epoch(epoch)
+                .with_is_renew_ack(this.renews && version >= MODES_FROM)
                 .with_max_wait_ms(limit(this.max_wait_ms))
                 .with_min_bytes(limit(1))
                 .with_max_bytes(limit(1 << 20))
                 .with_max_records(this.max_records)
+                .with_share_acquire_mode(this.mode)
                 .with_batch_size(limit(100));
             Ok(if this.forgets {
                 let topic = fetch::ForgottenTopic::default().with_topic_id(id);
@@ -183,15 +183,11 @@ impl Member {
                 request.with_topics(vec![topic.with_partitions(partitions.clone())])
             })
         });
-        if self.tested != (ApiKey::ShareFetch, MODES_FROM) {
-            return case.on(self.id);
-        }
-        case.in_next_version(self.after_numbers(6), vec![self.mode, self.renews.into()]).on(self.id)
+        case.on(self.id)
     }
 
-    /// The position in a request after both ids, whose lengths take one byte each, and `count` numbers.
-    fn after_numbers(&self, count: usize) -> usize {
-        2 + self.group.len() + self.id.len() + 4 * count
+    fn version(&self, api: ApiKey) -> i16 {
+        if api == self.tested.0 { self.tested.1 } else { api.valid_versions().min }
     }
 
     pub(super) fn describe(&self) -> Case {
@@ -218,9 +214,8 @@ impl Member {
         let wanted = describe::DescribeShareGroupOffsetsRequestGroup::default()
             .with_group_id(group(&self.group))
             .with_topics(partitions.map(|all| all.iter().map(one).collect()));
-        let case = call(what, 0, DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted]));
-        let has_lag = self.tested == (ApiKey::DescribeShareGroupOffsets, 1);
-        if has_lag { case.in_next_version(0, Vec::new()).decoded_by(newer::offsets) } else { case }
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted]);
+        call(what, self.version(ApiKey::DescribeShareGroupOffsets), request)
     }
 
     pub(super) fn alter(&self, what: &str, starts: &[(&str, i32, i64)]) -> Case {

@@ -151,7 +151,7 @@ impl Transactor {
     }
 
     /// A step whose request names the producer.
-    pub(super) fn step<R: Request>(
+    pub(super) fn step<R: Request + 'static>(
         &self,
         what: &str,
         request: impl Fn(Claim, &Variables) -> Result<R, MissingVariable> + 'static,
