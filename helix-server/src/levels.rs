@@ -18,6 +18,7 @@ pub const HELIX_VERSION: &str = "helix.version";
 #[serde(transparent)]
 pub struct Level(pub u16);
 
+/// A level has a name only while code tests for it.
 impl Level {
     /// The formats of the first release.
     pub const FIRST: Self = Self(1);
@@ -41,23 +42,13 @@ impl Level {
     pub const HEALING: Self = Self(10);
     /// Adds a metadata log that is trimmed, and checkpoints without old aborted transactions.
     pub const HISTORY: Self = Self(11);
-    /// Adds mirrors.
-    pub const MIRRORS: Self = Self(12);
-    /// Adds tiered topics.
-    pub const TIERING: Self = Self(13);
-    /// Adds the schema registry.
-    pub const SCHEMAS: Self = Self(14);
-    /// Adds share groups.
-    pub const SHARE_GROUPS: Self = Self(15);
     /// Adds demoted nodes, and producer ids that no forced recovery repeats.
     pub const DEMOTIONS: Self = Self(16);
     /// Adds history that is attached from the store.
     pub const ATTACHMENTS: Self = Self(17);
     /// Adds ranges of hosts in ACLs, limits on connections, and retries of share groups side by side.
     pub const RESTRICTIONS: Self = Self(18);
-    /// Adds partitions with two replicas that continue on one during a planned stop, and leader racks.
-    pub const ISR_SHRINKING: Self = Self(19);
-    /// Adds the metadata's vote, with which they also continue after a failure.
+    /// Adds the metadata's vote, with which partitions with two replicas continue after a failure.
     pub const ARBITRATION: Self = Self(20);
     /// Adds group ids that no forced recovery of the metadata gives out again.
     pub const FORGOTTEN_GROUPS: Self = Self(21);
@@ -76,17 +67,6 @@ impl Level {
     pub const NEWEST: Self = Self::RECOVERIES;
     /// The lowest level at which this release serves. Data of an earlier one needs a migration.
     pub const LOWEST_SERVED: Self = Self::SHARED_OBJECTS;
-
-    /// An alias of [`Self::TAKEOVERS`].
-    pub const FIFTH: Self = Self::TAKEOVERS;
-    /// An alias of [`Self::COMPACTION`].
-    pub const SIXTH: Self = Self::COMPACTION;
-    /// An alias of [`Self::TRANSACTIONS`].
-    pub const SEVENTH: Self = Self::TRANSACTIONS;
-    /// An alias of [`Self::CONSUMER_PROTOCOL`].
-    pub const EIGHTH: Self = Self::CONSUMER_PROTOCOL;
-    /// An alias of [`Self::MOVES`].
-    pub const NINTH: Self = Self::MOVES;
 }
 
 impl fmt::Display for Level {

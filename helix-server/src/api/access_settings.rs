@@ -12,7 +12,6 @@ use crate::controller::bans;
 use crate::controller::commands::NEEDS_ALTER;
 use crate::controller::commands::{ConfigChange, ConfigOperation, MetadataCommand};
 use crate::controller::later_commands::Command;
-use crate::levels::Level;
 use crate::security::acl::Operation;
 
 /// The rights of a client that may not change ACLs.
@@ -60,12 +59,11 @@ pub(super) fn guard_bans(context: &Context, command: MetadataCommand) -> Result<
     let Some(rights) = bans::limits_addresses(&command).then(|| restricted(context)).flatten() else {
         return Ok(Command::Earlier(command));
     };
-    // Below level 10, the metadata doesn't know what a node was started with.
+    // The metadata learns what a node was started with only from its registration.
     let was_started_with_ban = matches!(command, MetadataCommand::AlterConfigs(_))
         && context.broker().live_config().started().broker.bans_addresses();
     if was_started_with_ban || rights.image.touches_bans(&command) {
         return demand_alter(&rights, NEEDS_ALTER).map(|()| Command::Earlier(command));
     }
-    let can_recheck = rights.image.levels().helix() >= Level::SIGN_ON;
-    Ok(if can_recheck { Command::UnlessBanning(command) } else { Command::Earlier(command) })
+    Ok(Command::UnlessBanning(command))
 }

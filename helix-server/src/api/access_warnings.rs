@@ -24,7 +24,6 @@ const MAX_NAMED: usize = 5;
 pub(crate) fn here(Services { broker, users, .. }: &Services) -> NodeAccess {
     let (config, started) = (broker.config(), broker.live_config().started());
     let is_secured = started.listeners.iter().any(|it| it.protocol.has_login() || it.protocol.has_tls());
-    let waiting = config.differing_connection_limits(broker.connection_limits(&config));
     NodeAccess {
         users: digest(&SHA256, &versioned::encode(&Vec::from_iter(users.users().salts_in_file())))
             .as_ref()
@@ -32,7 +31,7 @@ pub(crate) fn here(Services { broker, users, .. }: &Services) -> NodeAccess {
         has_open_peer_port: is_secured
             && started.peer_listen.is_some()
             && config.peer_security != PeerSecurity::Tls,
-        waiting: waiting.into_iter().map(str::to_owned).collect(),
+        waiting: Vec::new(),
     }
 }
 
@@ -77,18 +76,12 @@ fn idle_acls(image: &ClusterImage) -> Vec<Warning> {
     let idle =
         Vec::from_iter(image.access().acls.iter().filter(|it| host::never_matches(&it.host).is_some()));
     let kinds = [
-        (
-            Permission::Deny,
-            true,
-            "deny a range of hosts from feature level 18 on",
-            "Check that they shut out no client by mistake",
-        ),
         (Permission::Deny, false, "deny nothing, because their hosts never match", "Replace them"),
         (
             Permission::Allow,
             true,
             "for a range of hosts allow nothing",
-            "At feature level 18, add those again that you want, and remove the others",
+            "Add those again that you want, and remove the others",
         ),
     ];
     let warning = |(permission, is_range, what, advice): (_, _, &str, &str)| {

@@ -19,7 +19,6 @@ use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::ops::move_report::{MOVES_TAG, MoveAction};
 
 /// Kafka's controller waits for its log however short the timeout is.
@@ -35,11 +34,8 @@ pub(super) async fn handle(
 ) -> AlterPartitionReassignmentsResponse {
     let broker = context.broker();
     let plan = match action(&request) {
-        // Below that level, cancelling a drain would cancel such a move.
-        Ok(Some(MoveAction::Resize)) if broker.image().levels().helix() >= Level::HEALING => {
-            return reassign(broker, &request, Reason::Nodes).await;
-        }
-        Ok(None | Some(MoveAction::Resize)) => return reassign(broker, &request, Reason::Operator).await,
+        Ok(Some(MoveAction::Resize)) => return reassign(broker, &request, Reason::Nodes).await,
+        Ok(None) => return reassign(broker, &request, Reason::Operator).await,
         Ok(Some(MoveAction::Rebalance(wanted))) => broker.rebalance(&wanted).await.map(Some),
         Ok(Some(MoveAction::ReleaseHold)) => {
             broker.release_hold().await.map(|()| None).map_err(|it| it.to_string())

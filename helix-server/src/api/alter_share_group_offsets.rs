@@ -71,7 +71,7 @@ fn new_offset(image: &ClusterImage, topic: &Arc<str>, asked: &Partition) -> Resu
 
 async fn reset(context: &Context, group: &str, offsets: Vec<NewOffset>) -> Result<(), ApiError> {
     if offsets.is_empty() {
-        return share_groups::check(context.broker(), group, ResponseError::InvalidGroupId);
+        return share_groups::check(group, ResponseError::InvalidGroupId);
     }
     let call = CommitOffsets {
         group: group.to_owned(),

@@ -10,16 +10,12 @@ use super::errors;
 use super::request::{Outcome, Reply};
 use super::table::{SERVED, ServedApi};
 use crate::broker::Broker;
-use crate::levels::{HELIX_VERSION, Level, Levels};
+use crate::levels::Level;
 use crate::ops::recovery_plan::DISK_TAG;
 
-/// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
-/// that brings it.
-pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 3] = [
-    ("group.version", 1, Level::CONSUMER_PROTOCOL),
-    ("share.version", 2, Level::SHARE_GROUPS),
-    ("transaction.version", 2, Level::TRANSACTIONS),
-];
+/// Kafka's features from which clients learn what they may use, each with its level.
+pub(super) const KAFKA_FEATURES: [(&str, i16); 3] =
+    [("group.version", 1), ("share.version", 2), ("transaction.version", 2)];
 
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
@@ -30,7 +26,7 @@ pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -
         return ApiVersionsResponse::default().with_error_code(error.code());
     }
     if response.error_code == errors::NONE && context.version >= 3 {
-        let mut response = with_kafka_features(with_features(response, broker), broker);
+        let mut response = with_kafka_features(with_features(response, broker));
         if request.unknown_tagged_fields.contains_key(&DISK_TAG) {
             response.unknown_tagged_fields.insert(DISK_TAG, broker.disk_digest().into());
         }
@@ -52,17 +48,15 @@ fn check_expected_node(request: &ApiVersionsRequest, broker: &Broker) -> Result<
     }
 }
 
-/// They follow from `helix.version`, and can't be changed by themselves.
-fn with_kafka_features(mut response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsResponse {
-    for (name, level, since) in KAFKA_FEATURES {
+/// They are always in force, and can't be changed.
+fn with_kafka_features(mut response: ApiVersionsResponse) -> ApiVersionsResponse {
+    for (name, level) in KAFKA_FEATURES {
         let supported = SupportedFeatureKey::default().with_name(name.into());
         response.supported_features.push(supported.with_min_version(level).with_max_version(level));
-        if broker.image().levels().helix() >= since {
-            let finalized = FinalizedFeatureKey::default().with_name(name.into());
-            response
-                .finalized_features
-                .push(finalized.with_min_version_level(level).with_max_version_level(level));
-        }
+        let finalized = FinalizedFeatureKey::default().with_name(name.into());
+        response
+            .finalized_features
+            .push(finalized.with_min_version_level(level).with_max_version_level(level));
     }
     response
 }
@@ -78,9 +72,7 @@ fn with_features(response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsR
             .with_max_version(number(range.max))
     });
     let image = broker.image();
-    let first: Levels = [(HELIX_VERSION, Level::FIRST)].into_iter().collect();
-    let in_force = first.raised_to(image.levels());
-    let finalized = in_force.iter().map(|(feature, level)| {
+    let finalized = image.levels().iter().map(|(feature, level)| {
         FinalizedFeatureKey::default()
             .with_name(name(feature))
             .with_min_version_level(number(level))

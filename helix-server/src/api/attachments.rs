@@ -12,7 +12,6 @@ use crate::broker::topics::Attached;
 use crate::config::topic::MIRROR;
 use crate::controller::attachments::{Attachment, Folder};
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC};
-use crate::levels::Level;
 use crate::ops::tier_report::ATTACH_TAG;
 use crate::versioned;
 
@@ -34,17 +33,6 @@ pub(super) fn of(
     if !by_copier || !is_alone || [GROUPS_TOPIC, SCHEMAS_TOPIC].contains(&topic.name.as_str()) {
         return Err(malformed());
     }
-    if broker.image().levels().helix() < Level::ATTACHMENTS {
-        return Err(invalid_request(
-            "attaching needs feature level 17: see `helix-server cluster raise-level`",
-        ));
-    }
-    let is_mirror = topic.configs.iter().any(|it| it.name.as_str() == MIRROR);
-    if is_mirror && broker.image().levels().helix() < Level::DELETED_TOPICS {
-        return Err(invalid_request(
-            "a restore with tiered history needs feature level 22: see `helix-server cluster raise-level`",
-        ));
-    }
     let history: Vec<Attachment> = versioned::decode(bytes).map_err(|_| malformed())?;
     let is_valid = history.len() == topic.num_partitions as usize && history.iter().all(Attachment::is_valid);
     let (image, own) = (broker.image(), broker.tier().remote.cluster);
@@ -57,6 +45,7 @@ pub(super) fn of(
         ));
     }
     // A mirror gets its gaps with its promotion.
+    let is_mirror = topic.configs.iter().any(|it| it.name.as_str() == MIRROR);
     let losses = gaps::losses(broker, &topic.unknown_tagged_fields, history.len())?.filter(|_| !is_mirror);
     let earlier = gaps::extents(broker, &topic.unknown_tagged_fields, history.len())?.unwrap_or_default();
     is_valid.then_some(Some(Attached { history, losses, earlier })).ok_or_else(malformed)

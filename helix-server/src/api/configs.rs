@@ -431,9 +431,7 @@ fn check_topic(broker: &Broker, change: &ConfigChange, topic: &TopicImage) -> Re
     topic::check_lags(&after, &broker.config(), is_changed)
         .and_then(|()| tier_rules::check(&after, &broker.config(), is_changed))
         .and_then(|()| broker.check_via_store(before, &after, is_coordinated(topic)))
-        .and_then(|()| {
-            schema_rules::check_configs(broker, before, &after, |name| change.values.contains_key(name))
-        })
+        .and_then(|()| schema_rules::check_configs(before, &after, |name| change.values.contains_key(name)))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))
 }
 

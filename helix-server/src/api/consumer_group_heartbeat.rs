@@ -39,10 +39,6 @@ async fn beat(
     context: &mut Context,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
-    if !context.broker().has_consumer_groups() {
-        let reason = "group.protocol=consumer needs feature level 8: upgrade all nodes, and wait until the level is raised";
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, reason));
-    }
     check(&request, context).map_err(|reason| ApiError::new(ResponseError::InvalidRequest, reason))?;
     let mut call = call(request, context)?;
     context.release_request();

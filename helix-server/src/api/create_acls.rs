@@ -11,7 +11,6 @@ use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::controller::access::AclChange;
 use crate::controller::commands::MetadataCommand;
-use crate::levels::Level;
 use crate::ops::mirror_fields::is_tagged;
 use crate::security::acl::Acl;
 use crate::security::host;
@@ -23,11 +22,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
     let broker = context.broker();
     let read = |creation| {
         if broker.config().authorizer.is_on() {
-            stored(
-                acl_codec::new_acl(creation)?,
-                broker.image().levels().helix(),
-                is_tagged(&request.unknown_tagged_fields),
-            )
+            stored(acl_codec::new_acl(creation)?, is_tagged(&request.unknown_tagged_fields))
         } else {
             Err(errors::no_authorizer())
         }
@@ -52,16 +47,17 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
 }
 
 /// A copier sends hosts in their stored spelling.
-fn stored(acl: Acl, level: Level, is_copy: bool) -> Result<Acl, ApiError> {
-    let given = host::as_given(&acl.host).to_owned();
-    match level >= Level::RESTRICTIONS {
-        false => Ok(Acl { host: given, ..acl }),
-        true if is_copy => Ok(acl),
-        true if given.contains('/') && host::range(&given).is_none() => Err(ApiError::new(
+fn stored(acl: Acl, is_copy: bool) -> Result<Acl, ApiError> {
+    let given = host::as_given(&acl.host);
+    if is_copy {
+        Ok(acl)
+    } else if given.contains('/') && host::range(given).is_none() {
+        Err(ApiError::new(
             ResponseError::InvalidRequest,
             "the host is not in CIDR notation: write a range such as 192.0.2.0/24",
-        )),
-        true => Ok(acl.in_force()),
+        ))
+    } else {
+        Ok(acl.in_force())
     }
 }
 

@@ -130,7 +130,7 @@ fn resolve(
             "this name is reserved for the metadata log: choose another one",
         ));
     }
-    if topic.name.as_str() == TRANSACTIONS_TOPIC && broker.has_transactions() {
+    if topic.name.as_str() == TRANSACTIONS_TOPIC {
         return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "the first transactional producer creates this topic",
@@ -165,7 +165,7 @@ fn resolve(
         .and_then(|()| {
             broker.check_via_store(&BTreeMap::new(), &configs, topic.name.as_str() == GROUPS_TOPIC)
         })
-        .and_then(|()| schema_rules::check_configs(broker, &BTreeMap::new(), &configs, |_| false))
+        .and_then(|()| schema_rules::check_configs(&BTreeMap::new(), &configs, |_| false))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     Ok(NewTopic {
         name: topic.name.to_string(),

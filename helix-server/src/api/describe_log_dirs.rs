@@ -181,7 +181,7 @@ fn describe(broker: &Broker, view: &Arc<PartitionView>, extra: &Extra) -> Descri
         let uploaded_end = Some(view.segments().last().map_or(0, |it| it.end));
         serde_json::to_vec(&DescribedTier { report, uploaded_end }).ok()
     });
-    let report = extra.compaction.then(|| dirt::report(wal, view, broker.image().levels().helix()));
+    let report = extra.compaction.then(|| dirt::report(wal, view));
     let report = report.flatten().and_then(|report| serde_json::to_vec(&report).ok());
     let fields = [(REPORT_TAG, report), (TIER_TAG, tier)].into_iter();
     DescribeLogDirsPartition::default()

@@ -85,13 +85,7 @@ async fn find(context: &Context, key: &str, key_type: i8) -> Result<BrokerRegist
 
 /// Says what an operator must do before there can be transactions.
 fn check_transactions(context: &Context) -> Result<(), &'static str> {
-    let broker = context.broker();
-    if !broker.has_transactions() {
-        return Err(
-            "transactions need feature level 7: upgrade all nodes, and wait until the level is raised",
-        );
-    }
-    match broker.image().topic_named(TRANSACTIONS_TOPIC) {
+    match context.broker().image().topic_named(TRANSACTIONS_TOPIC) {
         Some(topic) if !is_internal(topic) => {
             Err("a client has created a topic named __transaction_state, which transactions need: delete it")
         }

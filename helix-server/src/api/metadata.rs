@@ -88,8 +88,7 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     } else {
         out
     };
-    let names_mirrors = is_tagged(&request.unknown_tagged_fields) && broker.has_mirrors();
-    let mut out = if names_mirrors {
+    let mut out = if is_tagged(&request.unknown_tagged_fields) {
         name_mirrors(&image, &mut topics);
         out.with_unknown_tagged_fields(tagged(&()))
     } else {

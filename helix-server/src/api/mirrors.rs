@@ -36,12 +36,6 @@ pub(super) fn may_copy(broker: &Arc<Broker>, session: &Arc<Session>) -> Result<(
             "mirrors need the right Alter on the cluster",
         ));
     }
-    if !broker.has_mirrors() {
-        return Err(ApiError::new(
-            ResponseError::InvalidRequest,
-            "the feature level in force has no mirrors",
-        ));
-    }
     Ok(())
 }
 

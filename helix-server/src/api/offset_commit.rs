@@ -101,9 +101,6 @@ async fn commit(
     let group = call.group.clone();
     let is_shared =
         call.offsets.iter().all(|it| it.copy.is_some() && it.metadata == SHARE_MARK && it.offset >= 0);
-    if is_shared && !groups.broker().has_share_groups() {
-        return Err(ResponseError::UnsupportedVersion);
-    }
     let pending = groups.call(&group, |reply| match is_shared {
         true => GroupCall::Share(group.clone(), ShareCall::Reset(call, reply)),
         false => GroupCall::CommitOffsets(call, reply),

@@ -6,11 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::context::Services;
-use crate::broker::Broker;
-use crate::config::tiering::is_true;
-use crate::config::topic::{ISR_SHRINK, LEADER_RACKS, REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS};
+use crate::config::topic::{REGISTRY, SCHEMA_VALIDATION};
 use crate::controller::image::TopicImage;
-use crate::levels::Level;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::SchemaIds;
 
@@ -21,7 +18,6 @@ type Configs = BTreeMap<String, String>;
 
 /// Checks a change of a topic's configurations. `is_named` tells whether it sets or deletes one.
 pub(super) fn check_configs(
-    broker: &Broker,
     before: &Configs,
     after: &Configs,
     is_named: impl Fn(&str) -> bool,
@@ -36,19 +32,6 @@ pub(super) fn check_configs(
         return Err(format!(
             "the topic of the schema registry is always compacted and synced: leave {name} as it is"
         ));
-    }
-    let shrinks = after.get(ISR_SHRINK).is_some_and(|it| is_true(it));
-    let needs = SCHEMA_VALIDATION
-        .map(|name| (name, Level::SCHEMAS))
-        .into_iter()
-        .chain([(TAKES_DEAD_LETTERS, Level::SHARE_GROUPS), (LEADER_RACKS, Level::ISR_SHRINKING)])
-        .chain(shrinks.then_some((ISR_SHRINK, Level::ISR_SHRINKING)));
-    for (name, level) in needs {
-        if after.contains_key(name) && broker.image().levels().helix() < level {
-            return Err(format!(
-                "{name} needs feature level {level}: see `helix-server cluster raise-level`"
-            ));
-        }
     }
     Ok(())
 }

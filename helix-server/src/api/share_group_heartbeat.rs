@@ -46,7 +46,7 @@ async fn beat(
 }
 
 fn check(request: &ShareGroupHeartbeatRequest, context: &Context) -> Result<(), ApiError> {
-    share_groups::check(context.broker(), &request.group_id, ResponseError::InvalidRequest)?;
+    share_groups::check(&request.group_id, ResponseError::InvalidRequest)?;
     let (rack, has_no_topics) =
         (request.rack_id.as_deref(), request.subscribed_topic_names.as_ref().is_none_or(Vec::is_empty));
     let texts = [rack.unwrap_or_default(), &request.member_id, &context.session.client_id];

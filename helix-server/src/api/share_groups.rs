@@ -7,19 +7,13 @@ use kafka_protocol::ResponseError;
 use super::consumer_group_heartbeat::MAX_TEXT_BYTES;
 use super::context::Context;
 use super::errors::ApiError;
-use crate::broker::Broker;
 use crate::coordinator::CoordinatorError;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::Reply;
 use crate::coordinator::groups::share::call::ShareCall;
 
 /// `invalid` is the API's error for a bad id.
-pub(super) fn check(broker: &Broker, group: &str, invalid: ResponseError) -> Result<(), ApiError> {
-    if !broker.has_share_groups() {
-        let reason =
-            "share groups need feature level 15: upgrade all nodes, and wait until the level is raised";
-        return Err(ApiError::new(ResponseError::UnsupportedVersion, reason));
-    }
+pub(super) fn check(group: &str, invalid: ResponseError) -> Result<(), ApiError> {
     if group.trim().is_empty() || group.len() > MAX_TEXT_BYTES {
         return Err(ApiError::new(invalid, "the group id is empty or too long: set group.id"));
     }
@@ -38,7 +32,7 @@ pub(super) async fn change<T: Send + 'static>(
     group: &str,
     call: impl FnOnce(Reply<T>) -> ShareCall,
 ) -> Result<T, ApiError> {
-    check(context.broker(), group, ResponseError::InvalidGroupId)?;
+    check(group, ResponseError::InvalidGroupId)?;
     let pending = context.groups().call(group, |reply| GroupCall::Share(group.to_owned(), call(reply)));
     let limit = Duration::from_millis(context.broker().config().offsets_commit_timeout_ms);
     Ok(tokio::time::timeout(limit, pending).await.unwrap_or(Err(CoordinatorError::NotAvailable))?)

@@ -54,7 +54,7 @@ impl Step {
         let (Services { broker, shares, .. }, rights) =
             (services, Rights::of(&services.broker, &from.session));
         let is_fetch = from.api_key == ApiKey::ShareFetch;
-        check(broker, rights.as_ref(), request, is_fetch)?;
+        check(rights.as_ref(), request, is_fetch)?;
         let session = advance(services, from, request).map_err(explained)?;
         let mut applied = BTreeMap::new();
         for (partition, batches) in named(request).filter(|(_, it)| !it.is_empty()) {
@@ -130,13 +130,8 @@ fn member_id(request: &ShareFetchRequest) -> &str {
     request.member_id.as_deref().unwrap_or_default()
 }
 
-fn check(
-    broker: &Broker,
-    rights: Option<&Rights>,
-    request: &ShareFetchRequest,
-    is_fetch: bool,
-) -> Result<(), ApiError> {
-    share_groups::check(broker, group_id(request), ResponseError::InvalidRequest)?;
+fn check(rights: Option<&Rights>, request: &ShareFetchRequest, is_fetch: bool) -> Result<(), ApiError> {
+    share_groups::check(group_id(request), ResponseError::InvalidRequest)?;
     if rights.is_some_and(|it| !it.group(Operation::Read, group_id(request))) {
         return Err(ApiError::new(ResponseError::GroupAuthorizationFailed, DENIED));
     }

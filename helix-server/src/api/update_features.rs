@@ -58,13 +58,10 @@ fn raised(broker: &Broker, update: &FeatureUpdateKey) -> Result<(String, Level),
     let feature = update.feature.as_str();
     let invalid = |reason: String| ApiError::new(ResponseError::InvalidUpdateVersion, reason);
     let is_upgrade = !update.allow_downgrade && update.upgrade_type == UPGRADE;
-    if let Some((_, level, since)) = KAFKA_FEATURES.into_iter().find(|(name, ..)| *name == feature) {
-        let in_force = broker.image().levels().helix();
-        return match is_upgrade && update.max_version_level == level && in_force >= since {
-            true => Ok((HELIX_VERSION.to_owned(), in_force)),
-            false => Err(invalid(format!(
-                "{feature} is {level} from level {since} of {HELIX_VERSION} on: raise that"
-            ))),
+    if let Some((_, level)) = KAFKA_FEATURES.into_iter().find(|(name, _)| *name == feature) {
+        return match is_upgrade && update.max_version_level == level {
+            true => Ok((HELIX_VERSION.to_owned(), broker.image().levels().helix())),
+            false => Err(invalid(format!("{feature} is always {level}: only {HELIX_VERSION} can be raised"))),
         };
     }
     let Some(range) = broker.supported_levels().of(feature) else {

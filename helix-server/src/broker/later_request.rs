@@ -24,9 +24,9 @@ pub(super) const LATER: u8 = 2;
 pub(super) enum LaterRequest {
     /// Report the size and the traffic of the node's replicas, and the room on its disk.
     Load(Detail, Returns<DiskLoad>),
-    /// Report the tiering state of these partitions. Needs `Level::TIERING`.
+    /// Report the tiering state of these partitions.
     TierReports(BTreeSet<GroupId>, Returns<Vec<(GroupId, TierReport)>>),
-    /// Report the tiering state of the whole node. Needs `Level::TIERING`.
+    /// Report the tiering state of the whole node.
     TierSample(Returns<TierSample>),
     /// Report the leader epoch and the log start of those of these partitions that the node leads.
     LogStarts(Vec<GroupId>, Returns<BTreeMap<GroupId, (i32, i64)>>),
@@ -36,7 +36,7 @@ pub(super) enum LaterRequest {
     AcceptClock(Returns<()>),
     /// Report the node's conditions and clock, and what the node sees in object storage.
     HealthWithStore(Returns<(HealthReport, Reading, Option<StoreReport>)>),
-    /// This process on this disk is stopping. Needs `Level::ISR_SHRINKING`.
+    /// This process on this disk is stopping.
     Stopping(ReplicaId, Incarnation, Returns<()>),
     /// Report a digest of the leaderships of this disk, as the node knows them.
     LeadersDigest(ReplicaId, Returns<u64>),
@@ -44,7 +44,7 @@ pub(super) enum LaterRequest {
     Impaired(Returns<Impaired>),
     /// Report which of this disk's listed offline replicas may be copied anew, with the size of each.
     Refill(ReplicaId, Vec<GroupId>, Returns<Vec<(GroupId, u64)>>),
-    /// Download a part of a shared object, for the references that follow. Needs `Level::SHARED_OBJECTS`.
+    /// Download a part of a shared object, for the references that follow.
     Download(Portion, Returns<Result<(), Failure>>),
     /// Report how far the node is with its stop, and for how many milliseconds it has been ready, if it is.
     StopTurn(Returns<(Turn, Option<u64>)>),

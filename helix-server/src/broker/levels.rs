@@ -6,32 +6,12 @@ use super::Broker;
 use super::controller::SubmitError;
 use crate::controller::commands::{LevelChange, MetadataCommand};
 use crate::controller::levels;
-use crate::levels::{HELIX_VERSION, Level, Levels, SupportedLevels};
+use crate::levels::{Levels, SupportedLevels};
 
 impl Broker {
     /// The feature levels that this node supports.
     pub(crate) fn supported_levels(&self) -> &SupportedLevels {
         &self.parts.config.started().levels
-    }
-
-    /// Whether the level in force has transactions.
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.image().levels().helix() >= Level::TRANSACTIONS
-    }
-
-    /// Whether the level in force has groups of the consumer protocol.
-    pub(crate) fn has_consumer_groups(&self) -> bool {
-        self.image().levels().helix() >= Level::CONSUMER_PROTOCOL
-    }
-
-    /// Whether the level in force has mirrors.
-    pub(crate) fn has_mirrors(&self) -> bool {
-        self.image().levels().helix() >= Level::MIRRORS
-    }
-
-    /// Whether the level in force has share groups.
-    pub(crate) fn has_share_groups(&self) -> bool {
-        self.image().levels().helix() >= Level::SHARE_GROUPS
     }
 
     /// Raises feature levels, or only checks whether that is possible.
@@ -45,11 +25,6 @@ impl Broker {
         timeout: Duration,
     ) -> Result<(), SubmitError> {
         let (image, cluster) = (self.image(), &self.parts.cluster);
-        let first: Levels = [(HELIX_VERSION, Level::FIRST)].into_iter().collect();
-        if levels == first && image.levels().is_empty() {
-            // The first level is in force without being stored.
-            return Ok(());
-        }
         let nodes = levels::nodes(&self.parts.founded, &image);
         levels::check(&image, &nodes, &levels, |node| cluster.supported_by(node))?;
         let voters = levels::metadata_replicas(&self.parts.founded, &image);

@@ -51,7 +51,7 @@ pub struct NodeLoad {
     pub bytes_per_s: u64,
 }
 
-/// The load, and what releases from level 10 on add to it. Its sizes include all moving partitions.
+/// The load, with the state of the disk. Its sizes include all moving partitions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DiskLoad {
     pub(crate) load: NodeLoad,

@@ -8,12 +8,10 @@ use tokio::time::Instant;
 
 use super::Broker;
 use super::load::Detail;
-use crate::controller::commands::{BrokerRegistration, MetadataCommand};
-use crate::controller::later_commands::Command;
+use crate::controller::commands::BrokerRegistration;
 use crate::controller::placement::{self, Candidate, Placer};
 use crate::controller::topics::BrokerLoad;
 use crate::ids::NodeId;
-use crate::levels::Level;
 
 /// Creations within this time share one question about the disks, and wait for it only briefly.
 const DISKS_INTERVAL: Duration = Duration::from_secs(2);
@@ -106,12 +104,6 @@ impl Broker {
             *asked = Some(Instant::now());
         }
         full.iter().filter(|(_, is_full)| **is_full).map(|(node, _)| *node).collect()
-    }
-
-    /// A command that creates partitions. Those that a client has placed stay where they are.
-    pub(super) fn creating(&self, command: MetadataCommand, is_by_hand: bool) -> Command {
-        let is_kept = is_by_hand && self.image().levels().helix() >= Level::HEALING;
-        if is_kept { Command::ByHand(command) } else { Command::Earlier(command) }
     }
 
     /// Counts the replicas of these partitions until the command that names them is applied.

@@ -1,14 +1,11 @@
 //! Counts what clients use of their quotas on this node.
 
 use std::net::IpAddr;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::Broker;
-use crate::config::BrokerConfig;
-use crate::levels::Level;
 use crate::security::principal::Principal;
 use crate::security::quota::QuotaKey;
 
@@ -38,14 +35,6 @@ impl Broker {
             }
             None => Some(usize::MAX),
         }
-    }
-
-    /// The configuration whose limits on connections apply: the defaults while those of `config` wait for the
-    /// feature level. Releases that ignored the limits have refused bans, so these need not wait.
-    pub(crate) fn connection_limits<'a>(&self, config: &'a BrokerConfig) -> &'a BrokerConfig {
-        static DEFAULTS: LazyLock<BrokerConfig> = LazyLock::new(BrokerConfig::default);
-        let applies = config.bans_addresses() || self.image().levels().helix() >= Level::RESTRICTIONS;
-        if applies { config } else { &DEFAULTS }
     }
 
     /// Counts a new connection from an address, if its quota allows one now.

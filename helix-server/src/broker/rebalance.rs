@@ -8,12 +8,10 @@ use tokio::time::Instant;
 use super::Broker;
 use super::move_report::{MAX_LINES, QUEUED};
 use super::planning::{Facts, SUBMIT_TIMEOUT};
-use crate::controller::commands::CommandError;
 use crate::controller::image::ClusterImage;
 use crate::controller::later_commands::Command;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::ops::move_report::{MoveLine, Rebalance, RebalancePlan};
 
 impl Broker {
@@ -50,10 +48,6 @@ impl Broker {
 }
 
 fn check(image: &ClusterImage) -> Result<(), String> {
-    let in_force = image.levels().helix();
-    if in_force < Level::HEALING {
-        return Err(CommandError::AboveLevel { needed: Level::HEALING, in_force }.to_string());
-    }
     if !image.moves().is_empty() || image.staying_nodes().count() < image.brokers().count() {
         return Err(
             "partitions are moving, or a node is being drained: wait with `helix-server node status --wait`"

@@ -35,9 +35,7 @@ impl Broker {
     ) -> Vec<(NodeId, T)> {
         let (image, until) = (self.image(), Instant::now() + timeout);
         let is_used = self.tier().remote.exists() || image.topics().any(|it| it.configs.contains_key(ENABLE));
-        let is_asked = |node: &NodeId| {
-            *node == self.node() || (is_used && self.tier().has_level() && self.is_alive(*node))
-        };
+        let is_asked = |node: &NodeId| *node == self.node() || (is_used && self.is_alive(*node));
         let (requests, request) = (&self.parts.leader_requests, &request);
         let ask = async |node| Some((node, requests.ask(node, move |it| request(node, it), until).await?));
         let nodes = Vec::from_iter(image.brokers().map(|it| it.node).filter(is_asked));

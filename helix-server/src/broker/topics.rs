@@ -78,6 +78,11 @@ pub(crate) struct Attached {
     pub(crate) earlier: Extents,
 }
 
+/// A command that creates partitions. Those that a client has placed stay where they are.
+const fn creating(command: MetadataCommand, is_by_hand: bool) -> Command {
+    if is_by_hand { Command::ByHand(command) } else { Command::Earlier(command) }
+}
+
 impl Broker {
     /// What a new topic stores. The default is copied, so that a change of it weakens no existing topic.
     pub(crate) fn new_topic_configs(
@@ -86,7 +91,6 @@ impl Broker {
         mut own: BTreeMap<String, String>,
     ) -> BTreeMap<String, String> {
         if self.config().default_isr_shrink_enable
-            && self.image().levels().helix() >= Level::ISR_SHRINKING
             && ![GROUPS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&name)
         {
             own.entry(ISR_SHRINK.to_owned()).or_insert_with(|| "true".to_owned());
@@ -128,7 +132,7 @@ impl Broker {
                 && takes_default(&topic.name)
             {
                 true => Command::WithDefaultFactor(MetadataCommand::CreateTopic(topic)),
-                false => self.creating(MetadataCommand::CreateTopic(topic), unplaced.is_none()),
+                false => creating(MetadataCommand::CreateTopic(topic), unplaced.is_none()),
             };
             let commands = part.into_iter().zip(&unplaced).map(command).collect();
             let submitted = self.controller().submit_each(commands, deadline).await;
@@ -203,7 +207,7 @@ impl Broker {
     pub(crate) async fn auto_create(&self, names: &[&str]) -> Vec<Result<CommandOutcome, SubmitError>> {
         let topic = |name: &&str| match *name {
             GROUPS_TOPIC => self.groups_topic(),
-            TRANSACTIONS_TOPIC if self.has_transactions() => self.transactions_topic(),
+            TRANSACTIONS_TOPIC => self.transactions_topic(),
             name => NewTopic {
                 name: name.to_owned(),
                 topic_id: self.env().random_uuid(),
@@ -243,7 +247,7 @@ impl Broker {
                 .iter()
                 .zip(placed)
                 .map(|(wanted, assignments)| {
-                    self.creating(wanted.command(assignments), wanted.assignments.is_some())
+                    creating(wanted.command(assignments), wanted.assignments.is_some())
                 })
                 .collect();
             let submitted = self.controller().submit_each(commands, deadline).await;

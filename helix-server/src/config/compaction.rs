@@ -1,4 +1,4 @@
-//! The settings of compaction. They apply from [`Level::COMPACTION`](crate::levels::Level::COMPACTION) on.
+//! The settings of compaction.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -565,7 +565,7 @@ properties! {
     /// After a node has been down for this long, the cluster [re-replicates](scaling.md#healing) its
     /// partitions and replaces it in the metadata quorum; -1 means never.
     "helix.heal.after.ms" => heal_after_ms: i64 = 900_000, "ms", Some(-1..=MAX_MS), dynamic;
-    /// Whether new topics get `helix.isr.shrink.enable=true` unless they set it, from feature level 19 on.
+    /// Whether new topics get `helix.isr.shrink.enable=true` unless they set it.
     /// Existing topics, internal topics and `_schemas` never get it this way.
     "helix.default.isr.shrink.enable" => default_isr_shrink_enable: bool = false, "", None, dynamic;
     /// Replaces `min.insync.replicas` for `__transaction_state`, unless that topic sets its own.

@@ -16,7 +16,6 @@ use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::api::scram_code;
-use crate::levels::Level;
 use crate::ordered::OrderBy;
 use crate::security::acl::{Acl, CLUSTER, Operation, ResourceKind};
 use crate::security::host;
@@ -151,7 +150,7 @@ async fn alter(viewer: &Viewer, request: &AlterUserScramCredentialsRequest) -> R
 
 pub(super) async fn create_acl(viewer: &Viewer, acl: Acl) -> Result<(), Refusal> {
     viewer.check_changes()?;
-    let is_range = viewer.image.levels().helix() >= Level::RESTRICTIONS && host::range(&acl.host).is_some();
+    let is_range = host::range(&acl.host).is_some();
     if let Some(reason) = host::never_matches(&acl.host).filter(|_| !is_range) {
         return Err(Refusal::invalid(format!("the host {:?} never matches a client: {reason}", acl.host)));
     }

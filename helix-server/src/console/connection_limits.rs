@@ -28,7 +28,7 @@ impl Console {
     /// Reads the limits in force: those of the node's file, until the node has joined its cluster.
     pub(super) fn connection_limits<T>(&self, read: impl FnOnce(&BrokerConfig) -> T) -> T {
         match self.services.get().and_then(Weak::upgrade) {
-            Some(services) => read(services.broker.connection_limits(&services.broker.config())),
+            Some(services) => read(&services.broker.config()),
             None => read(&self.config.broker),
         }
     }

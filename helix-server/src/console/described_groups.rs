@@ -87,7 +87,7 @@ pub(super) async fn describe(
         .into_iter()
         .map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_classic(&group))))
         .collect_map();
-    if !request.group_ids.is_empty() && viewer.broker().has_consumer_groups() {
+    if !request.group_ids.is_empty() {
         let groups = viewer.call_on(node, CONSUMER_VERSION, &request).await?.groups.into_iter();
         let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
         all.extend(
@@ -97,7 +97,7 @@ pub(super) async fn describe(
     let dead = all.iter().filter(|(_, it)| it.as_ref().is_ok_and(Described::is_dead));
     let request = ShareGroupDescribeRequest::default()
         .with_group_ids(dead.map(|(id, _)| GroupId(id.clone().into())).collect());
-    if !request.group_ids.is_empty() && viewer.broker().has_share_groups() {
+    if !request.group_ids.is_empty() {
         let groups = viewer.call_on(node, SHARE_VERSION, &request).await?.groups.into_iter();
         let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
         all.extend(found.map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_share(&group)))));

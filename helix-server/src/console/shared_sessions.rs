@@ -14,7 +14,6 @@ use super::refusal::Refusal;
 use crate::broker::Broker;
 use crate::controller::console_sessions::{SessionChange, SessionKey};
 use crate::controller::later_commands::Command;
-use crate::levels::Level;
 use crate::security::oidc::Identity;
 
 const LEASE: Duration = Duration::from_millis(500);
@@ -35,19 +34,8 @@ fn no_controller() -> Refusal {
     )
 }
 
-pub(super) fn check_level(broker: &Broker) -> Result<(), Refusal> {
-    if broker.image().levels().helix() >= Level::SIGN_ON {
-        return Ok(());
-    }
-    Err(Refusal::unavailable(format!(
-        "single sign-on needs feature level {}: see `helix-server cluster raise-level`",
-        Level::SIGN_ON
-    )))
-}
-
 /// Returns once the change holds on every node.
 pub(super) async fn change(broker: &Broker, change: SessionChange) -> Result<(), Refusal> {
-    check_level(broker)?;
     let submitted = broker.controller().submit_any(Command::Session(change), Instant::now() + PATIENCE);
     submitted.await.map_err(|_| no_controller())?;
     if !planted("logout-ignores-leases") {
@@ -63,7 +51,6 @@ impl SharedSessions {
         broker: &Broker,
         key: &SessionKey,
     ) -> Result<Option<Identity>, Refusal> {
-        check_level(broker)?;
         let asked_at = Instant::now();
         if self.current_at.lock().is_none_or(|at| at + LEASE < asked_at) {
             let caught_up = timeout(PATIENCE, broker.controller().catch_up()).await;

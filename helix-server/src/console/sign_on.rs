@@ -160,7 +160,8 @@ fn redirect(to: &str, cookies: Vec<HeaderValue>) -> Response {
 impl Console {
     async fn start_sign_in(&self, sign_on: &SignOn, query: &str) -> Result<Response, Refusal> {
         let attempt = Attempt::begin(query).map_err(Refusal::invalid)?;
-        shared_sessions::check_level(&self.services()?.broker)?;
+        // A node without services could not store the session.
+        self.services()?;
         let url = sign_on.provider.sign_in_url(&attempt).await?;
         Ok(redirect(url.as_str(), vec![sign_on.attempt_cookie.set(&attempt.to_cookie(), ATTEMPT_LIFETIME)]))
     }

@@ -188,7 +188,6 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
         ClusterUse::ask(viewer),
     );
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
-    let level = viewer.broker().image().levels().helix();
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);
     let groups = numbers.rows.iter().filter(|_| sees_cluster).map(|it| topic.partitions[*it].group).collect();
     let tiers = viewer.broker().tier_reports(groups).await;
@@ -211,7 +210,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             oldest: best.map(|best| best.oldest),
             newest: best.map(|best| best.newest),
             bytes: used.filter(|_| sees_cluster).map(|it| it.best.bytes + it.remote.trimmed_bytes),
-            compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view, level)),
+            compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view)),
             tiering: tiers.get(&partition.group).cloned(),
             losses: viewer.image.recoveries().losses_of(partition.group).to_vec(),
         }

@@ -33,7 +33,7 @@ pub(crate) type EmptyEnds = HashMap<GroupId, Range<i64>>;
 /// Asks this node's replicas, or else the leaders. Partitions are missing if they end with a record, have an
 /// open transaction, or give no answer in time.
 pub(crate) async fn empty_ends(broker: &Broker, groups: BTreeSet<GroupId>) -> EmptyEnds {
-    if !broker.has_transactions() || broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
+    if broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
         return EmptyEnds::new();
     }
     let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
@@ -89,11 +89,10 @@ pub(crate) async fn records_ends_here(broker: &Broker, groups: &[GroupId]) -> Ve
     ends.into_iter().collect()
 }
 
-/// When the records at these places were written, as far as their leaders tell in time. Earlier releases
-/// don't.
+/// When the records at these places were written, as far as their leaders tell in time.
 pub(crate) async fn written_at(broker: &Broker, places: BTreeSet<Place>) -> HashMap<Place, i64> {
     let mut by_node: BTreeMap<NodeId, Vec<Place>> = BTreeMap::new();
-    for place in places.into_iter().filter(|_| broker.has_transactions()) {
+    for place in places {
         if let Some(leader) = broker.live_leader(place.0) {
             by_node.entry(leader).or_default().push(place);
         }

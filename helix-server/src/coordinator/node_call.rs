@@ -122,11 +122,11 @@ pub(crate) enum ReportCall {
     Stalls(Returns<Vec<Stall>>),
     /// Asks for the node's disk usage and traffic. [`Self::WholeUsage`] has taken its place.
     Usage(Returns<Usage>),
-    /// Asks for the traffic that leaves the node's rack. Needs `Level::ISR_SHRINKING`.
+    /// Asks for the traffic that leaves the node's rack.
     Racks(Returns<Option<RackRates>>),
     /// Asks for the node's disk usage and traffic, and for what its replicas have in object storage.
     WholeUsage(Returns<(Usage, RemoteUsage)>),
-    /// Asks what replication through the store saves and costs on the node. Needs `Level::SHARED_OBJECTS`.
+    /// Asks what replication through the store saves and costs on the node.
     SharedObjects(Returns<Option<SharedRates>>),
 }
 

@@ -59,7 +59,6 @@ use crate::durable::state::BootId;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::VoteStore;
 use crate::ids::ClusterId;
-use crate::levels::Level;
 
 #[doc(hidden)]
 pub use job::Job;
@@ -182,7 +181,6 @@ pub struct Env {
     stepper: Option<Arc<dyn Stepper>>,
     observer: Option<Arc<dyn Observer>>,
     reporter: Reporter,
-    newest: Level,
     clock: Arc<Clock>,
     disk_meter: Arc<DiskMeter>,
     event_loop: Option<Arc<EventLoop>>,
@@ -216,7 +214,6 @@ impl Env {
             stepper: None,
             observer: None,
             reporter: Reporter::default(),
-            newest: Level::NEWEST,
             clock,
             disk_meter,
             event_loop: None,
@@ -339,17 +336,16 @@ impl Env {
         Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
     }
 
-    /// The environment of one node, with its own clock and meter. Tests of upgrades lower `newest`.
-    pub(crate) fn of_release(self, newest: Level) -> Self {
+    /// The environment of one node, with its own clock and meter.
+    pub(crate) fn of_node(self) -> Self {
         let Self { platform, stepper, observer, event_loop, .. } = self;
-        Self { newest, stepper, observer, event_loop, ..Self::on(platform) }
+        Self { stepper, observer, event_loop, ..Self::on(platform) }
     }
 
     /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].
     pub(crate) fn random_cluster_id(&self) -> ClusterId {
-        let version = if self.newest >= Level::TAKEOVERS { Version::Custom } else { Version::Random };
         ClusterId::random(|| {
-            Builder::from_bytes(self.random_uuid().into_bytes()).with_version(version).into_uuid()
+            Builder::from_bytes(self.random_uuid().into_bytes()).with_version(Version::Custom).into_uuid()
         })
     }
 

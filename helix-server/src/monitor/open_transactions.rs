@@ -89,7 +89,7 @@ where
 
 /// The transactions that hold up consumers anywhere in the cluster, the oldest first, without their ids.
 pub(crate) async fn blocking(broker: &Broker) -> Vec<BlockingTransaction> {
-    if !broker.has_transactions() || broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
+    if broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
         return Vec::new();
     }
     let mut blocking = ask_others(broker, |node| Callee::new(broker, node).blocking()).await;

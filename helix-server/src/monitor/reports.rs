@@ -15,7 +15,6 @@ use crate::broker::returns::{EncodedResponse, Returns};
 use crate::broker::usage::{DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
 use crate::coordinator::node_call::{Callee, ReportCall};
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::ops::journal::{RackRates, Stall};
 use crate::ops::shared_traffic::SharedRates;
 use crate::ordered::{CollectOrdered, OrderBy};
@@ -163,20 +162,12 @@ pub(crate) async fn usage(services: &Services) -> Vec<(NodeId, Option<(Usage, Re
 
 /// What leaves the rack of a node; `None` if that is unknown.
 pub(crate) async fn rack_rates(services: &Services, node: NodeId) -> Option<RackRates> {
-    let image = services.broker.image();
-    // Earlier releases can't decode the question.
-    if image.levels().helix() < Level::ISR_SHRINKING || image.rack_of(node).is_none() {
-        return None;
-    }
+    services.broker.image().rack_of(node)?;
     ask(services, node, ReportCall::Racks).await?
 }
 
 /// What replication through the store saves and costs on a node; `None` if that is unknown.
 pub(crate) async fn shared_rates(services: &Services, node: NodeId) -> Option<SharedRates> {
-    // Earlier releases can't decode the question.
-    if services.broker.image().levels().helix() < Level::SHARED_OBJECTS {
-        return None;
-    }
     ask(services, node, ReportCall::SharedObjects).await?
 }
 

@@ -122,7 +122,7 @@ impl Clients {
             self.log.too_many(&peer, limit);
             return broker.metrics().connection_rejected();
         }
-        let admitted = self.admission.admit(peer.ip(), broker.connection_limits(&config)).await;
+        let admitted = self.admission.admit(peer.ip(), &config).await;
         let Ok(admitted) = admitted.map_err(|limit| self.log.too_many_from(&peer, limit)) else {
             return broker.metrics().connection_rejected();
         };
@@ -147,7 +147,7 @@ impl Clients {
     /// Serves as many waiting connections as the node's rate allows. Returns the pause before the next one.
     fn serve_waiting(&mut self, stop: &watch::Receiver<bool>) -> Option<Duration> {
         let (broker, now) = (&self.services.broker, Instant::now());
-        let per_second = broker.connection_limits(&broker.config()).max_connection_creation_rate;
+        let per_second = broker.config().max_connection_creation_rate;
         while let Some(Newcomer { socket, peer, security, admitted }) = self.waiting.leave(per_second, now) {
             let (services, log, stop) = (Arc::clone(&self.services), Arc::clone(&self.log), stop.clone());
             self.served.spawn(broker.env().relayed(async move {

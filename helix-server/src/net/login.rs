@@ -81,7 +81,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 
     /// Slows down guessing.
     fn delayed(&self, refusal: Outcome) -> PendingOutcome {
-        let delay_ms = self.broker().connection_limits(&self.broker().config()).failed_login_delay_ms;
+        let delay_ms = self.broker().config().failed_login_delay_ms;
         Box::pin(async move {
             tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
             refusal

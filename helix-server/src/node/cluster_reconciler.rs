@@ -20,7 +20,6 @@ use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIO
 use crate::controller::moves::Reason;
 use crate::controller::node_states::NodeState;
 use crate::controller::voters;
-use crate::levels::Level;
 use crate::ops::conditions::Fitness;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -60,9 +59,7 @@ impl ClusterReconciler {
             let image = self.broker.image();
             self.hand_over().await;
             self.broker.metrics().healing(image.intents().dead.len());
-            if image.levels().helix() < Level::MOVES
-                || self.broker.leader_node(METADATA_GROUP) != Some(self.broker.node())
-            {
+            if self.broker.leader_node(METADATA_GROUP) != Some(self.broker.node()) {
                 continue;
             }
             if let Some(voters) = voters::next(&image, |node| self.broker.is_alive(node)) {

@@ -7,7 +7,6 @@ use tracing::{info, warn};
 
 use super::engine::Engine;
 use super::parts::Parts;
-use crate::levels::Level;
 
 const LIMIT: Duration = Duration::from_secs(5);
 /// Leaving an ISR takes two synced entries. Supervisors usually kill a process after 30 s.
@@ -19,8 +18,7 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn run(parts: &Parts, engine: &Engine) {
     info!("handing over leadership");
     let image = parts.image.load_full();
-    let has_level = image.levels().helix() >= Level::ISR_SHRINKING;
-    let enabled = image.topics().filter(|it| has_level && it.shrinks_isr()).flat_map(|it| &it.partitions);
+    let enabled = image.topics().filter(|it| it.shrinks_isr()).flat_map(|it| &it.partitions);
     let pairs = enabled.filter(|it| image.expected_in_sync(it) <= 2).count() as u32;
     let announcing = async {
         loop {

@@ -160,7 +160,7 @@ async fn run_node(
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), NodeError> {
     let _directory = dev::TemporaryDirectory::of(&config)?;
-    let env = env.of_release(config.levels.newest());
+    let env = env.of_node();
     env.clock().expect(usize::from(!config.peers.is_empty()), &[]);
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;

@@ -19,7 +19,6 @@ use crate::controller::commands::MetadataCommand;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::Arrival;
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::shard::mailbox::MoveMessage;
 use crate::shard::stage::{Changing, Stage};
 use crate::shard::throttle::Throttle;
@@ -60,7 +59,7 @@ impl Mover {
             let arrivals = changing.iter().filter_map(|one| arrival(&image, one));
             let arrivals: Vec<Arrival> = arrivals.take(PARTITIONS_PER_COMMAND).collect();
             let is_due = !arrivals.is_empty() || !unconfirmed.is_empty();
-            if is_due && image.levels().helix() >= Level::MOVES && self.submit(arrivals).await {
+            if is_due && self.submit(arrivals).await {
                 self.broker.parts.shards.tell_all(|| MoveMessage::ImageConfirmed(Arc::clone(&unconfirmed)));
             }
         }

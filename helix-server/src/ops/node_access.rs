@@ -1,6 +1,6 @@
 //! What only a node knows of its users and ports, and the warnings that follow from all nodes. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ pub(crate) struct NodeAccess {
     pub(crate) users: Vec<u8>,
     /// It has a listener with logins or TLS, and its peer port takes anyone.
     pub(crate) has_open_peer_port: bool,
-    /// The properties that wait for the feature level.
+    /// Always empty, but part of the encoding.
     pub(crate) waiting: Vec<String>,
 }
 
@@ -36,11 +36,5 @@ pub(crate) fn warnings(nodes: &BTreeMap<NodeId, NodeAccess>) -> Vec<Warning> {
             advice: format!("One helix.users.file is on node {alike}. Copy one to all nodes."),
         });
     }
-    let waiting =
-        Vec::from_iter(BTreeSet::from_iter(nodes.values().flat_map(|it| it.waiting.clone()))).join(", ");
-    all.extend((!waiting.is_empty()).then(|| Warning {
-        title: "Limits on connections take effect at feature level 18".to_owned(),
-        advice: format!("Check that your clients keep within {waiting}."),
-    }));
     all
 }

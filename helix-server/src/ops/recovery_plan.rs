@@ -134,7 +134,7 @@ pub(crate) struct Plan {
     pub(crate) corrupt: BTreeSet<(String, i32)>,
     /// The topics that object storage has history of, although the metadata doesn't know of their creation.
     pub(crate) forgotten_topics: BTreeSet<String>,
-    /// Whether the feature level keeps new topics from overwriting that history.
+    /// Whether new topics can't overwrite that history. Only a node below feature level 21 denies that.
     pub(crate) keeps_forgotten_topics: bool,
     /// Whether a transactional producer has ever used the cluster.
     pub(crate) has_transactions: bool,

@@ -15,7 +15,6 @@ use crate::controller::attachments::Attachment;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::internal_topics::is_coordinated;
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::partition::history::History;
 use crate::store::StoreError;
 use crate::tier::description::{DESCRIPTIONS, Description};
@@ -48,7 +47,7 @@ pub(crate) struct Listing {
 impl Listing {
     pub(crate) async fn read(broker: &Broker, may_have_lost_settings: bool, until: Instant) -> Self {
         let tier = broker.tier();
-        if !tier.has_level() || !tier.remote.exists() || planted("settings-hide-history") {
+        if !tier.remote.exists() || planted("settings-hide-history") {
             return Self { described: BTreeSet::new(), suspects_all: false };
         }
         let described = timeout_at(until, described_groups(broker)).await.ok().and_then(Result::ok);
@@ -81,10 +80,7 @@ pub(crate) struct Found {
 #[derive(Debug, Error)]
 pub(crate) enum HistoryError {
     /// The store has segments up to this offset. No waiting mends that.
-    #[error(
-        "it was not described, which takes feature level {}; only the old disk can tell",
-        Level::ATTACHMENTS
-    )]
+    #[error("it was not described; only the old disk can tell")]
     NotDescribed { end: i64 },
     /// An empty mount point looks like a store that was never used.
     #[error("node {0} has never written to this store: check that it is mounted")]
@@ -111,8 +107,7 @@ async fn described_groups(broker: &Broker) -> Result<BTreeSet<GroupId>, StoreErr
 async fn looks_unused(broker: &Broker) -> bool {
     let image = broker.image();
     let missing = Vec::from_iter(image.brokers().map(|it| it.node).filter(|node| !broker.is_running(*node)));
-    // Releases below that level leave no tokens.
-    if missing.is_empty() || image.levels().helix() < Level::ATTACHMENTS {
+    if missing.is_empty() {
         return false;
     }
     let members = broker.tier().remote.members(broker.cluster_id()).await;
@@ -135,10 +130,7 @@ pub(crate) async fn find(
     partition: &PartitionImage,
 ) -> Result<Option<Found>, HistoryError> {
     let (tier, stores) = (broker.tier(), &broker.health().view().stores);
-    if !tier.has_level()
-        || !(tier.remote.exists() || stores.reports().any(|it| it.has_store))
-        || planted("history-left-behind")
-    {
+    if !(tier.remote.exists() || stores.reports().any(|it| it.has_store)) || planted("history-left-behind") {
         return Ok(None);
     }
     after_start(broker, || tier.is_probed()).await;
@@ -186,9 +178,7 @@ async fn check_store(broker: &Broker, partition: &PartitionImage) -> Result<(), 
     let (is_proven, users) = (tier.is_proven(), tier.users().await.map_err(HistoryError::Unavailable)?);
     let is_holder = |node: &NodeId| image.holders(partition).any(|it| it.node == *node);
     let mut witnesses = image.brokers().map(|it| it.node).filter(|node| !is_proven || is_holder(node));
-    // Releases below that level leave no tokens.
-    let has_tokens = image.levels().helix() >= Level::ATTACHMENTS;
-    let stranger = witnesses.find(|node| has_tokens && !broker.is_running(*node) && !users.contains(node));
+    let stranger = witnesses.find(|node| !broker.is_running(*node) && !users.contains(node));
     if let Some(node) = stranger.filter(|_| !planted("empty-mount-has-nothing")) {
         return Err(HistoryError::NotUsedBy(node));
     }

@@ -89,7 +89,7 @@ pub(crate) async fn make(broker: &Broker, lost: &BTreeSet<NodeId>, patience: Pat
     Plan {
         closed_nodes: closed_nodes(broker, &plan),
         forgotten_topics: histories.forgotten_topics,
-        keeps_forgotten_topics: image.levels().helix() >= Level::FORGOTTEN_GROUPS,
+        keeps_forgotten_topics: true,
         has_transactions: image.topic_named(TRANSACTIONS_TOPIC).is_some(),
         ..plan
     }

@@ -27,10 +27,7 @@ impl Shard {
         let is_calm = || {
             self.arbitration.stuck.is_empty() && !image.brokers().any(|it| self.peers.has_failed(it.replica))
         };
-        if self.pairs.enabled.is_empty()
-            || image.levels().helix() < Level::ARBITRATION
-            || (!self.ticks.is_multiple_of(CALM_TICKS) && is_calm())
-        {
+        if self.pairs.enabled.is_empty() || (!self.ticks.is_multiple_of(CALM_TICKS) && is_calm()) {
             return;
         }
         let groups = match is_calm() {

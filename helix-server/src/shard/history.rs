@@ -30,6 +30,7 @@ const MAX_BARE_ENTRIES: u64 = 64;
 impl Shard {
     pub(super) fn trim_history(&mut self) {
         let groups = std::mem::take(&mut self.work.untrimmed);
+        // Until the level is raised, the release that wrote the metadata's log must be able to read it.
         if self.context.image.load().levels().helix() < Level::HISTORY {
             return;
         }

@@ -10,7 +10,6 @@ use crate::controller::image::ClusterImage;
 use crate::controller::moves::Move;
 use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
-use crate::levels::Level;
 use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
 use crate::shard::member_steps::{Step, is_settled, next_step, next_step_keeping};
@@ -160,7 +159,7 @@ impl Shard {
         if step == Step::Done && !is_moving {
             return false;
         }
-        let stage = if self.knows_enough(group, status.term, &image) {
+        let stage = if self.knows_enough(group, status.term) {
             self.take_step(group, step, &status, image.moves().of(group), copying_bytes)
         } else {
             Stage::Unconfirmed
@@ -175,13 +174,9 @@ impl Shard {
     }
 
     /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a move.
-    fn knows_enough(&self, group: GroupId, term: Term, image: &ClusterImage) -> bool {
+    fn knows_enough(&self, group: GroupId, term: Term) -> bool {
         let is_confirmed = self.replicas.get(group).is_some_and(|replica| replica.confirmed_in == term);
-        let has_moves = image.levels().helix() >= Level::MOVES;
-        group == METADATA_GROUP
-            || is_confirmed
-            || (!has_moves && self.has_current_metadata())
-            || planted("old-image-steers")
+        group == METADATA_GROUP || is_confirmed || planted("old-image-steers")
     }
 
     fn take_step(

@@ -9,7 +9,6 @@ use super::core::Shard;
 use super::mailbox::PairMessage;
 use super::pair_state::Pairs;
 use super::replica::Replica;
-use crate::levels::Level;
 
 impl Shard {
     pub(super) fn on_pair_message(&mut self, message: PairMessage) {
@@ -53,7 +52,6 @@ impl Shard {
         let was_pair = || image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
         enabled.contains_key(&group)
             && (self.replicas.targets(group).len() == 2 || was_pair())
-            && image.levels().helix() >= Level::ISR_SHRINKING
             && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
     }
 

@@ -43,7 +43,6 @@ use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::env::Env;
 use crate::ids::NodeId;
-use crate::levels::Level;
 use crate::log_dirs::LogDirs;
 use crate::ops::metrics::shared_objects::SharedObjectMetrics;
 use crate::partition::reader::trimmed_end;
@@ -82,10 +81,6 @@ impl std::fmt::Debug for Tier {
 }
 
 impl Tier {
-    pub(crate) fn has_level(&self) -> bool {
-        self.image.load().levels().helix() >= Level::TIERING
-    }
-
     fn health(&self) -> Arc<HealthView> {
         self.cluster.health().view()
     }
@@ -136,7 +131,7 @@ impl Tier {
 
     /// A copy of the cluster must not describe what only it has written or deleted.
     fn describes(&self) -> bool {
-        self.image.load().levels().helix() >= Level::ATTACHMENTS && self.owns_store() != Some(false)
+        self.owns_store() != Some(false)
     }
 
     /// Until then, a record would take an offset of the history, and a consumer would be out of range.

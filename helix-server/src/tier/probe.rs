@@ -59,9 +59,7 @@ pub(super) async fn run(tier: &Tier) {
         let has_doubt =
             tier.remote.has_failed.load(Ordering::Relaxed) || stores.reports().any(|it| it.has_error);
         let is_calm = !has_doubt && stores.is_shared && tier.owns_store() == Some(true);
-        if tier.has_level()
-            && (news != known || last.elapsed() >= if is_calm { INTERVAL } else { tier.retry_pause() })
-        {
+        if news != known || last.elapsed() >= if is_calm { INTERVAL } else { tier.retry_pause() } {
             tier.remote.has_failed.store(false, Ordering::Relaxed);
             tier.probe.lock().begun = Some(Instant::now());
             let outcome =

@@ -18,9 +18,6 @@ impl Tier {
         Some(match config {
             None => "remote.storage.enable is false",
             _ if !self.remote.exists() => NO_STORE,
-            _ if !self.has_level() => {
-                "needs feature level 13, which comes helix.levels.raise.after.ms after the last upgrade"
-            }
             _ if view.config().compacts || view.compactable().is_some() => {
                 "a partition that is or was compacted stays on the disks"
             }

@@ -13,9 +13,9 @@ use kafka_protocol::records::Record;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use crate::program::{Cluster, assert_has};
+use crate::program::Cluster;
 use crate::support::http::ask_console;
-use crate::support::node::{Node, call, free_address, until};
+use crate::support::node::{Node, call, until};
 use crate::support::records::{batch, record};
 
 const SHRINK: &str = "helix.isr.shrink.enable";
@@ -99,21 +99,6 @@ async fn replacing_a_configuration_keeps_what_the_default_gave() {
     one.run("configs set --broker all helix.default.isr.shrink.enable=true").ok();
     one.run("topics create later").ok();
     assert_eq!([replace("earlier").await, replace("later").await], [false, true]);
-    one.node.end().await;
-}
-
-#[tokio::test]
-async fn the_settings_need_their_feature_level() {
-    let level = Level(Level::ISR_SHRINKING.0 - 1);
-    let node = Node::alone_of(level, &free_address(), &["helix.default.isr.shrink.enable=true"]);
-    node.connect_to("orders").await;
-    let one = Cluster { node };
-    assert!(!has_setting(&one, "orders"));
-    for command in ["create other", "alter orders"] {
-        for setting in ["helix.isr.shrink.enable=true", "helix.leader.racks=a"] {
-            assert_has(one.run(&format!("topics {command} --config {setting}")).failure(), "raise-level");
-        }
-    }
     one.node.end().await;
 }
 

@@ -2,14 +2,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use helix_server::levels::Level;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use crate::access_control::server::{LOGINS, RIGHTS, Server};
 use crate::program::{Cluster, Ran, assert_has, store};
 use crate::support::http::{Answer, ask_console, send};
-use crate::support::node::{Node, connect, free_address, until};
+use crate::support::node::{connect, free_address, until};
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"int"}]}"#;
 
@@ -263,16 +262,5 @@ async fn an_open_console_does_not_open_the_registry() {
     assert_eq!(
         get(&format!("127.0.0.1:{}", server.ports[1]), "/subjects", &["Host: localhost"]).await.status,
         401
-    );
-}
-
-#[tokio::test]
-async fn nothing_is_stored_below_its_feature_level() {
-    let cluster = Cluster { node: Node::alone_of(Level::TIERING, &free_address(), &[]) };
-    cluster.node.connect().await;
-    assert_has(register(&cluster, "a", ORDER).failure(), "feature level 14");
-    assert_has(
-        cluster.run("topics create t --config confluent.key.schema.validation=true").failure(),
-        "feature level 14",
     );
 }

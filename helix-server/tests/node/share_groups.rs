@@ -6,7 +6,7 @@ use helix_server::levels::Level;
 use kafka_protocol::messages::share_fetch_request::FetchPartition;
 use kafka_protocol::messages::{
     ApiKey, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse, ShareFetchRequest,
-    ShareFetchResponse, ShareGroupHeartbeatResponse,
+    ShareFetchResponse,
 };
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -258,21 +258,6 @@ async fn a_session_belongs_to_its_user_and_follows_the_acls() {
     assert_eq!(root.fetch(&[(0, ACCEPT)], 0).await, Err(122));
     acl("remove", "--topic jobs");
     assert_eq!([alice.fetch(&[], 1).await, alice.fetch(&[(0, ACCEPT)], 0).await], [Err(DENIED), Err(DENIED)]);
-}
-
-#[tokio::test]
-async fn share_groups_wait_for_their_level() {
-    let cluster = Cluster { node: Node::alone_of(Level::SCHEMAS, &free_address(), &SETTINGS) };
-    let mut connection = cluster.node.connect_to("jobs").await;
-    let refused: ShareGroupHeartbeatResponse =
-        call(&mut connection, ApiKey::ShareGroupHeartbeat, 1, &sharing::heartbeat("one", 0, "jobs")).await;
-    assert_eq!(refused.error_code, 35);
-    assert_has(cluster.run(CONSUME).failure(), "level 15");
-    assert_has(cluster.run(&format!("{RESET} 0")).failure(), "level 15");
-    assert_has(
-        cluster.run("configs set --topic jobs errors.deadletterqueue.group.enable=true").failure(),
-        "level 15",
-    );
 }
 
 fn add_a_partition(cluster: &Cluster) {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::leader_racks::{end, start};
 use crate::program::{Cluster, assert_has};
 use crate::support::http::ask_console;
-use crate::support::node::{Node, call, free_address, until};
+use crate::support::node::{Node, call, until};
 use crate::support::records::{batch, record};
 
 const ON: &str = "helix.replicate.via.store=true";
@@ -91,17 +91,13 @@ async fn produce(leader: &Cluster, bytes: usize) {
 }
 
 #[tokio::test]
-async fn the_setting_needs_its_level_and_a_store_but_can_always_be_off() {
-    let store = Store::new();
-    let node = Node::alone_of(Level(Level::SHARED_OBJECTS.0 - 1), &free_address(), &store.settings());
-    node.connect().await;
-    for (one, advice) in [(Cluster { node }, "raise-level"), (alone(&[]).await, "--remote-store")] {
-        one.run(&format!("topics create orders --config {OFF}")).ok();
-        for command in ["create other", "alter orders"] {
-            assert_has(one.run(&format!("topics {command} --config {ON}")).failure(), advice);
-        }
-        one.node.end().await;
+async fn the_setting_needs_a_store_but_can_always_be_off() {
+    let one = alone(&[]).await;
+    one.run(&format!("topics create orders --config {OFF}")).ok();
+    for command in ["create other", "alter orders"] {
+        assert_has(one.run(&format!("topics {command} --config {ON}")).failure(), "--remote-store");
     }
+    one.node.end().await;
 }
 
 #[tokio::test]

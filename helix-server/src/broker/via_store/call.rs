@@ -13,7 +13,7 @@ use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::peers::clocks::Moment;
 use crate::versioned;
 
-/// The version byte that tells this call from other requests of nodes. Needs `Level::SHARED_OBJECTS`.
+/// The version byte that tells this call from other requests of nodes.
 const FORWARDED: u8 = 2;
 /// That of a call with a [`Validity`]. Needs `Protocol::SAFE_DEFAULTS`.
 const EXPIRING: u8 = 3;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crate::broker::Broker;
 use crate::config::shared_objects::{VIA_STORE, is_enabled};
 use crate::config::topic::MIRROR;
-use crate::levels::Level;
 
 impl Broker {
     /// Checks a change of a topic's configurations. One that leaves the setting on always passes, so a
@@ -17,18 +16,12 @@ impl Broker {
         after: &BTreeMap<String, String>,
         is_internal: bool,
     ) -> Result<(), String> {
-        let level = Level::SHARED_OBJECTS;
         let has_store =
             || self.tier().remote.exists() || self.health().view().stores.reports().any(|it| it.has_store);
         if is_enabled(before) || !is_enabled(after) {
             Ok(())
         } else if is_internal {
             Err(format!("{VIA_STORE} has no effect on an internal topic: leave it out"))
-        } else if self.image().levels().helix() < level {
-            Err(format!(
-                "{VIA_STORE}=true needs feature level {level}: see `helix-server cluster raise-level`, or \
-                 set it to false"
-            ))
         } else if !has_store() && !after.contains_key(MIRROR) {
             Err(format!("{VIA_STORE} needs an object store: start all nodes with the same --remote-store"))
         } else {

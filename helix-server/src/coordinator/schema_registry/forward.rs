@@ -10,7 +10,6 @@ use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::subjects::errors::{Outcome, unavailable, unknown_outcome};
 use crate::coordinator::subjects::question::Parsed;
 use crate::coordinator::subjects::routes::{self, Work};
-use crate::levels::Level;
 use crate::schemas::rest::{RestRequest, RestResponse};
 
 /// How long the leader may take for a quick request, and for others.
@@ -37,7 +36,7 @@ impl SchemaRegistry {
         let arrived = Instant::now();
         let (mut until, mut backoff, mut may_have_changed) = (arrived + PATIENCE, CALL_BACKOFF, false);
         loop {
-            if !broker.is_cut_off() && broker.image().levels().helix() >= Level::SCHEMAS {
+            if !broker.is_cut_off() {
                 let begun = Instant::now();
                 let call = Forwarded {
                     sender: sender.clone(),
@@ -66,7 +65,7 @@ impl SchemaRegistry {
             if may_have_changed && (is_late || !is_repeatable) {
                 return Err(unknown_outcome());
             } else if is_late {
-                return Err(unavailable(self.obstacle()));
+                return Err(unavailable(self.obstacle().to_owned()));
             }
             backoff.pause().await;
         }
@@ -87,11 +86,11 @@ impl SchemaRegistry {
         }
     }
 
-    fn obstacle(&self) -> String {
-        match self.broker().image().levels().helix() {
-            level if level < Level::SCHEMAS => format!("the registry needs feature level {}, not {level}: upgrade all nodes, and run `helix-server cluster raise-level`", Level::SCHEMAS),
-            _ if self.broker().is_cut_off() => "this node reaches no majority of the nodes: use another one".to_owned(),
-            _ => "the topic _schemas has no leader, or that is busy: try again, or run `helix-server cluster health`".to_owned(),
+    fn obstacle(&self) -> &'static str {
+        if self.broker().is_cut_off() {
+            "this node reaches no majority of the nodes: use another one"
+        } else {
+            "the topic _schemas has no leader, or that is busy: try again, or run `helix-server cluster health`"
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) enum Sender {
     User { name: String, alias: Option<String>, host: String },
     /// A node that checks the ids of produced records.
     Node,
-    /// A user with groups, from feature level 23 on.
+    /// A user with groups.
     Member { name: String, groups: Vec<String>, host: String },
 }
 

@@ -18,7 +18,6 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::share::call::{LeaderCall, LeaderResponse, ShareCall};
 use crate::coordinator::groups::share::progress::{Ends, Owned, Owner, Refusal};
-use crate::coordinator::groups::share::turns::EVERYONE;
 use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::transactions::state::Member;
 
@@ -165,7 +164,6 @@ impl Keeper<'_> {
                 return reason;
             }
             let granted = match self.ask(call).await {
-                LeaderResponse::Stored { has_turn } => Vec::from_iter(has_turn.then(|| EVERYONE.to_owned())),
                 LeaderResponse::StoredWithTurns(granted) => granted,
                 LeaderResponse::Refused(Refusal::TryAgain) => {
                     backoff.pause().await;
@@ -192,11 +190,7 @@ impl Keeper<'_> {
         }
         state.storing_since.get_or_insert_with(Instant::now);
         let owner = Owner { sequence: self.sequence.fetch_add(1, Ordering::Relaxed), ..owner };
-        let call = match state.turns.are_shared {
-            true => LeaderCall::Store { owner, progress, wants_turn: !wish.is_empty() },
-            false => LeaderCall::StoreWithTurns { owner, progress, wish },
-        };
-        (state.window.version, call)
+        (state.window.version, LeaderCall::StoreWithTurns { owner, progress, wish })
     }
 
     /// Returns whether deliveries may have waited for it.

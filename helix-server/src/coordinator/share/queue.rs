@@ -19,7 +19,6 @@ use crate::budget::Permit;
 use crate::config::group::ShareSettings;
 use crate::coordinator::groups::share::turns::Wish;
 use crate::coordinator::transactions::state::Member;
-use crate::levels::Level;
 use crate::log_limit::LogLimit;
 use crate::partition::consumers::ConsumerId;
 use crate::partition::view::{Leadership, PartitionView, ReadState};
@@ -137,7 +136,6 @@ impl Queue {
             let settings = self.broker.share_settings(&self.group);
             let max_locks = if is_scarce { SCARCE_LOCKS } else { settings.max_locks };
             state.window.settings = ShareSettings { max_locks, ..settings };
-            state.turns.are_shared = self.broker.image().levels().helix() < Level::RESTRICTIONS;
         }
         state
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::window::{Holder, Window};
-use crate::coordinator::groups::share::turns::{EVERYONE, TURN_TIME, Wish};
+use crate::coordinator::groups::share::turns::{TURN_TIME, Wish};
 use crate::ordered::CollectOrdered;
 
 /// How often a queue asks for turns.
@@ -16,8 +16,6 @@ const TURN_OVERLAP: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Turns {
-    /// Below level 18.
-    pub(super) are_shared: bool,
     /// When the last write has asked for any, if it has.
     pub(super) asked_at: Option<Instant>,
     /// Each with its end.
@@ -32,27 +30,23 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    fn key<'a>(&self, holder: &'a Holder) -> &'a str {
-        if self.are_shared { EVERYONE } else { &holder.member }
-    }
-
     fn lasts(&self, key: &str) -> bool {
         self.granted.get(key).is_some_and(|until| Instant::now() < *until) && !self.lent.contains_key(key)
     }
 
     /// Of this member, or of any.
     pub(super) fn has(&self, holder: Option<&Holder>) -> bool {
-        holder.map_or(!self.granted.is_empty(), |it| self.lasts(self.key(it)))
+        holder.map_or(!self.granted.is_empty(), |it| self.lasts(&it.member))
     }
 
     pub(super) fn note_fetch(&mut self, holder: &Holder) {
-        self.fetched.insert(self.key(holder).to_owned(), Instant::now());
+        self.fetched.insert(holder.member.clone(), Instant::now());
     }
 
     pub(super) fn note_leaving(&mut self, holder: &Holder) {
-        let key = self.key(holder);
+        let key = &holder.member;
         self.fetched.remove(key);
-        self.left.extend(self.lasts(key).then(|| (key.to_owned(), Instant::now())));
+        self.left.extend(self.lasts(key).then(|| (key.clone(), Instant::now())));
     }
 
     pub(super) fn wish<'a>(
@@ -67,14 +61,14 @@ impl Turns {
         let holders = window
             .open()
             .filter(|(_, it)| window.needs_turn(it))
-            .filter_map(|(_, it)| Some(self.key(&it.lock.as_ref()?.0).to_owned()));
+            .filter_map(|(_, it)| Some(it.lock.as_ref()?.0.member.clone()));
         let mut wish =
             Wish { kept: holders.chain(self.left.keys().cloned()).collect_set(), candidates: Vec::new() };
         self.lend(&wish.kept);
         if can_read && window.has_waiting_suspects() {
             let mut seen = BTreeSet::new();
             for key in waiting
-                .map(|it| self.key(it).to_owned())
+                .map(|it| it.member.clone())
                 .chain(self.fetched.keys().cloned())
                 .filter(|it| !self.lent.contains_key(it))
             {

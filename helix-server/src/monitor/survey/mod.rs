@@ -268,7 +268,7 @@ impl<'a> Survey<'a> {
                 );
                 self.now.counted.insert(partition.group, counts);
             }
-            if let Some(report) = dirt::report(self.broker.wal(&view), &view, self.image.levels().helix()) {
+            if let Some(report) = dirt::report(self.broker.wal(&view), &view) {
                 let delay_ms =
                     report.due_since_ms.map_or(0, |since_ms| self.broker.env().unix_ms() - since_ms);
                 sample.compaction_delay_seconds =

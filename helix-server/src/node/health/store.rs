@@ -50,7 +50,7 @@ impl StoreCheck {
         let probe = tier.probe.lock();
         let mut stores =
             Stores::compare(probe.report(tier), &probe.members.tokens, others.map(peer).collect_map());
-        let is_unsound = !stores.own.is_sound && tier.has_level() && stores.reports().any(|it| it.has_store);
+        let is_unsound = !stores.own.is_sound && stores.reports().any(|it| it.has_store);
         let is_worse =
             is_unsound && stores.peers.keys().any(|it| stores.report_of(*it).is_some_and(|it| it.is_sound));
         let (may_pass, cause) = if stores.own.has_store { (1, APART) } else { (0, NO_STORE) };

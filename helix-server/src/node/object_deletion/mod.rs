@@ -23,7 +23,6 @@ use crate::controller::attachments::{Attachment, Folder};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::later_commands::Command;
 use crate::ids::{ClusterId, GroupId};
-use crate::levels::Level;
 use crate::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
 use crate::tier::members::NOT_OWNED;
 use crate::tier::remote::{PATIENCE, watched};
@@ -110,10 +109,7 @@ impl ObjectDeletion<'_> {
     }
 
     async fn set_unknown_history_aside(&self, pass: &mut Pass<'_>, term: Term) -> Result<(), String> {
-        if !pass.has_unknown_history()
-            || self.broker.image().levels().helix() < Level::ATTACHMENTS
-            || !self.owns(pass.cluster).await?
-            || planted("unknown-history-stays")
+        if !pass.has_unknown_history() || !self.owns(pass.cluster).await? || planted("unknown-history-stays")
         {
             return Ok(());
         }

@@ -13,7 +13,6 @@ use super::{Hosted, given_up, record};
 use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::controller::takeover_rules::next_term;
-use crate::levels::Level;
 
 /// Time between two checks, while some partition's voters are not the assigned disks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,8 +35,7 @@ fn disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaId> {
 
 /// With the metadata's vote, the survivor also syncs what it acknowledges alone.
 fn is_arbitrated(broker: &Broker, image: &ClusterImage, group: GroupId, partition: &Hosted) -> bool {
-    image.levels().helix() >= Level::ARBITRATION
-        && partition.least_replicas == 2
+    partition.least_replicas == 2
         && image.topic(partition.topic_id).is_some_and(|it| it.shrinks_isr())
         && broker.partition(group).is_some_and(|it| it.config().min_insync_replicas < 2)
 }
@@ -87,8 +85,7 @@ impl Unsettled {
             let assigned = partition.assigned();
             if standing.is_settled(&assigned) {
                 self.partitions.remove(&group);
-            } else if image.levels().helix() >= Level::TAKEOVERS
-                && standing.survives(me, &assigned, last)
+            } else if standing.survives(me, &assigned, last)
                 && !is_arbitrated(broker, image, group, partition)
                 && !image.arbiter().suspended().contains(&group)
                 && let Ok(term) = next_term([standing.term])

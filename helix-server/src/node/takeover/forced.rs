@@ -11,13 +11,11 @@ use tracing::warn;
 use super::{GROUPS_PER_MESSAGE, Hosted, record};
 use crate::broker::Broker;
 
-use crate::controller::commands::CommandError;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::takeover_rules::{
     Answer, Standing, TakeoverError, check_forced, check_vote_unused, next_term,
 };
 use crate::ids::{METADATA_GROUP, NodeId};
-use crate::levels::Level;
 use crate::ops::force_election::Forced;
 use crate::recovery::history::Listing;
 
@@ -40,11 +38,6 @@ impl Request<'_> {
         partitions: &[(GroupId, &Hosted, Standing)],
         may_be_empty: bool,
     ) -> Vec<(GroupId, Forced)> {
-        let in_force = self.image.levels().helix();
-        if in_force < Level::TAKEOVERS {
-            let too_low = CommandError::AboveLevel { needed: Level::TAKEOVERS, in_force }.to_string();
-            return partitions.iter().map(|(group, ..)| (*group, Forced::Refused(too_low.clone()))).collect();
-        }
         let standings = self.ask(partitions.iter().map(|(group, it, _)| (*group, &it.replicas[..]))).await;
         let (mut outcomes, mut decided) = (Vec::new(), Vec::new());
         for (group, partition, own) in partitions {

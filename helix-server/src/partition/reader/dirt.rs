@@ -3,7 +3,6 @@
 use helix_wal::Wal;
 
 use crate::entry::ToWal;
-use crate::levels::Level;
 use crate::ops::compaction_report::CompactionReport;
 use crate::partition::clean_section::CleanSection;
 use crate::partition::compaction_status::{Activity, CompactionStatus, KeptBatch};
@@ -45,14 +44,14 @@ impl Dirt {
     }
 }
 
-/// `None` unless the partition's policy is `compact`. `level` is the feature level in force.
-pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<CompactionReport> {
+/// `None` unless the partition's policy is `compact`.
+pub(crate) fn report(wal: &Wal, view: &PartitionView) -> Option<CompactionReport> {
     let section = view.config().compacts.then(|| view.clean_section())?;
     let (dirt, status) = (Dirt::of(wal, view, &section)?, view.compaction_status().clone());
     let (state, reason) = match &status.activity {
         Activity::Failed(reason) => ("failed", reason.clone()),
         _ => {
-            let (state, reason) = state(view, &status, dirt, level);
+            let (state, reason) = state(view, &status, dirt);
             match status.kept_from(view.log_start()) {
                 None => (state, reason.to_owned()),
                 Some((KeptBatch { offsets, reason: why }, _)) => {
@@ -77,21 +76,11 @@ pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<Co
     })
 }
 
-fn state(
-    view: &PartitionView,
-    status: &CompactionStatus,
-    dirt: Dirt,
-    level: Level,
-) -> (&'static str, &'static str) {
+fn state(view: &PartitionView, status: &CompactionStatus, dirt: Dirt) -> (&'static str, &'static str) {
     let (rules, end) = (view.config().compaction, view.high_watermark());
     let allowed = view.compactable().map_or(0, |allowed| allowed.end);
     let is_too_little = |end| dirt.ppm(end) < rules.min_dirty_ppm || dirt.bytes(end) < rules.min_dirty_bytes;
-    if level < Level::COMPACTION {
-        (
-            "level_too_low",
-            "needs feature level 6, which comes helix.levels.raise.after.ms after the last upgrade",
-        )
-    } else if view.segments().last().is_some() {
+    if view.segments().last().is_some() {
         ("tiered", "compaction begins once the records in the store are deleted")
     } else if status.is_transferring {
         ("filling", "copying the compacted records from another replica")

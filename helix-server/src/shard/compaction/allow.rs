@@ -3,7 +3,6 @@
 use helix_raft::GroupId;
 use tracing::warn;
 
-use crate::levels::Level;
 use crate::partition::Fate;
 use crate::partition::compactable::Compactable;
 use crate::shard::core::Shard;
@@ -12,7 +11,7 @@ use crate::shard::mailbox::{SectionMessage, ShardMessage};
 impl Shard {
     /// Looks at all compacted partitions that this node leads.
     pub(in crate::shard) fn allow_compaction(&mut self) {
-        if self.context.image.load().levels().helix() < Level::COMPACTION || !self.has_current_metadata() {
+        if !self.has_current_metadata() {
             return;
         }
         for group in self.replicas.led() {

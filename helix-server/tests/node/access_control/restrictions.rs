@@ -1,31 +1,26 @@
 //! Ranges of hosts, limits on connections, and what health says of them.
 
 use futures_util::future::{Either, select};
-use helix_server::levels::Level;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{ApiKey, CreateAclsRequest, CreateAclsResponse};
 use tokio::net::TcpStream;
 
 use super::server::{DENIED, HASH, LOGINS, RIGHTS, Server, describe, is_served, text};
 use crate::program::{assert_has, store};
+use crate::support::copies::tagged;
 use crate::support::logins::scram;
 use crate::support::node::{Node, assignments, call, free_address, until};
 
 /// A node with the files and the port of this server.
-async fn start(server: &Server, newest: Level, more: &str, flags: &[&str]) -> Node {
+async fn start(server: &Server, more: &str, flags: &[&str]) -> Node {
     let (port, users) = (server.ports[0].to_string(), server.path().join("users"));
-    let settings = format!("{LOGINS}{RIGHTS}helix.levels.raise.after.ms=0\n{more}")
+    let settings = format!("{LOGINS}{RIGHTS}{more}")
         .replace("{0}", &port)
         .replace("=users", &format!("={}", users.display()));
     let flags = [&assignments(&Vec::from_iter(settings.lines())), flags].concat();
-    let node = Node::of_release(
-        newest,
-        &server.path().join("data"),
-        [&format!("127.0.0.1:{port}"), &free_address()],
-        &flags,
-    );
-    until("the level", async || node.metric("helix_version_level").await.filter(|it| *it as u16 == newest.0))
-        .await;
+    let addresses = [format!("127.0.0.1:{port}"), free_address()];
+    let node = Node::start(&server.path().join("data"), [&addresses[0], &addresses[1]], &flags);
+    node.connect().await;
     node
 }
 
@@ -42,10 +37,10 @@ async fn codes_from(server: &Server, host: &str) -> [i16; 2] {
 }
 
 #[tokio::test]
-async fn an_upgrade_enforces_old_denials_and_limits_but_no_copy_wakes_an_old_permission() {
+async fn old_denials_of_a_range_take_effect_but_no_copy_wakes_an_old_permission() {
     const LIMIT: &str = "max.connections.per.ip.overrides=127.0.2.1:1";
     let (server, (url, _folder)) = (Server::new(), store());
-    let old = start(&server, Level::ATTACHMENTS, LIMIT, &[]).await;
+    let _node = start(&server, LIMIT, &[]).await;
     server.run("topics create denied allowed").ok();
     server.run("acls add --allow-principal alice --operation Read --topic denied").ok();
     let acl = |(topic, permission)| {
@@ -57,8 +52,10 @@ async fn an_upgrade_enforces_old_denials_and_limits_but_no_copy_wakes_an_old_per
             .with_operation(2)
             .with_permission_type(permission)
     };
-    let request =
-        CreateAclsRequest::default().with_creations([("denied", 2), ("allowed", 3)].map(acl).into());
+    // A copier's hosts are stored as they are, like those of a release that knew no ranges.
+    let request = CreateAclsRequest::default()
+        .with_creations([("denied", 2), ("allowed", 3)].map(acl).into())
+        .with_unknown_tagged_fields(tagged(&()));
     call::<CreateAclsResponse>(
         &mut server.log_in("root", "root").await.unwrap(),
         ApiKey::CreateAcls,
@@ -67,24 +64,11 @@ async fn an_upgrade_enforces_old_denials_and_limits_but_no_copy_wakes_an_old_per
     )
     .await;
     let allow = "--allow-principal alice --operation All --topic allowed --host 127.0.1.0/24";
-    assert_has(server.run(&format!("acls add {allow}")).failure(), "level 18");
-    assert_eq!(codes_from(&server, "127.0.1.7").await, [0, DENIED]);
-    drop((alice_from(&server, "127.0.2.1").await, alice_from(&server, "127.0.2.1").await));
-    let health = server.run("cluster health").out;
-    for words in
-        ["deny a range of hosts from feature level 18", "max.connections.per.ip.overrides", "allow nothing"]
-    {
-        assert_has(&health, words);
-    }
+    assert_has(&server.run("cluster health").out, "allow nothing");
     server.run(&format!("backup run {url} --once")).ok();
-    old.end().await;
 
     let (restored, standby) = (Server::new(), Server::new());
-    let _nodes = tokio::join!(
-        start(&server, Level::NEWEST, LIMIT, &[]),
-        start(&restored, Level::NEWEST, "", &[]),
-        start(&standby, Level::NEWEST, "", &[])
-    );
+    let _nodes = tokio::join!(start(&restored, "", &[]), start(&standby, "", &[]));
     let follow =
         format!("mirror run --standby --once --source 127.0.0.1:{} --source-config client", server.ports[0]);
     restored.run(&format!("backup restore {url}")).ok();
@@ -142,8 +126,8 @@ async fn health_names_an_open_peer_port_and_nodes_with_other_users() {
     let flags =
         ["1", "2"].map(|id| ["--node-id", id, "--peers", &peers, "--set", "helix.peer.security=plain"]);
     let _nodes = tokio::join!(
-        start(&one, Level::NEWEST, "", &flags[0]),
-        start(&other, Level::NEWEST, "super.users=User:root\nhelix.authorizer.mode=report", &flags[1])
+        start(&one, "", &flags[0]),
+        start(&other, "super.users=User:root\nhelix.authorizer.mode=report", &flags[1])
     );
     for words in [
         "The peer port of node 1, 2",

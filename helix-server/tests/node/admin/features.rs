@@ -49,7 +49,7 @@ async fn a_new_cluster_uses_the_newest_level_and_never_lowers_it() {
     assert_eq!(update(&mut connection, FEATURE, newest, UPGRADE).await, (NONE, String::new()));
     assert_eq!(update(&mut connection, "group.version", 1, UPGRADE).await, (NONE, String::new()));
     for (feature, level, kind, reason) in [
-        ("group.version", 0, SAFE_DOWNGRADE, "from level 8 of helix.version on"),
+        ("group.version", 0, SAFE_DOWNGRADE, "group.version is always 1"),
         (FEATURE, newest - 1, SAFE_DOWNGRADE, "can't be lowered"),
         (FEATURE, newest - 1, UPGRADE, "can't be lowered"),
         (FEATURE, newest + 1, UPGRADE, "this broker supports levels 1 to"),
@@ -65,18 +65,18 @@ async fn a_new_cluster_uses_the_newest_level_and_never_lowers_it() {
 async fn an_upgraded_cluster_keeps_its_level_until_somebody_raises_it() {
     let directory = tempfile::tempdir().unwrap();
     let start = |newest| Node::of_release(newest, directory.path(), [&free_address(), &free_address()], &[]);
-    let earlier = start(Level::FIRST);
+    let earlier = start(Level::SHARED_OBJECTS);
     drop(earlier.connect_to("t").await);
     earlier.end().await;
     let node = start(Level::NEWEST);
     let mut connection = node.connect_to("t").await;
     let (_, newest, in_force) = levels(&mut connection).await;
-    assert_eq!(in_force, Some(1), "the node can still go back to its earlier release");
-    assert_eq!(update(&mut connection, FEATURE, 1, UPGRADE).await, (NONE, String::new()));
-    assert_eq!(levels(&mut connection).await.2, Some(1));
+    assert_eq!(in_force, Some(24), "the node can still go back to its earlier release");
+    assert_eq!(update(&mut connection, FEATURE, 24, UPGRADE).await, (NONE, String::new()));
+    assert_eq!(levels(&mut connection).await.2, Some(24));
     assert_eq!(update(&mut connection, FEATURE, newest, UPGRADE).await, (NONE, String::new()));
     assert_eq!(levels(&mut connection).await, (1, newest, Some(newest)));
     node.end().await;
     // The earlier release refuses the data.
-    assert!(start(Level::FIRST).fails().await.contains("upgrade this node"));
+    assert!(start(Level::SHARED_OBJECTS).fails().await.contains("upgrade this node"));
 }

@@ -98,16 +98,16 @@ async fn the_level_is_raised_only_for_real_and_never_lowered() {
         node.connect().await;
         Cluster { node }
     };
-    start(Level::TRANSACTIONS, Level::TRANSACTIONS).await.node.end().await;
-    let cluster = start(Level::CONSUMER_PROTOCOL, Level::TRANSACTIONS).await;
+    start(Level::SHARED_OBJECTS, Level::SHARED_OBJECTS).await.node.end().await;
+    let cluster = start(Level::SAFE_DEFAULTS, Level::SHARED_OBJECTS).await;
     let dry_run = until("the check", async || {
         Some(cluster.run("cluster raise-level --dry-run")).filter(|it| it.succeeded)
     });
-    assert_eq!(dry_run.await.out, "helix.version: can be raised from 7 to 8\n");
+    assert_eq!(dry_run.await.out, "helix.version: can be raised from 24 to 25\n");
     assert!(cluster.run("cluster raise-level --to 99").error().contains("not 99"));
-    assert_eq!(cluster.run("cluster raise-level").ok(), "helix.version: raised from 7 to 8\n");
-    assert_eq!(cluster.run("cluster raise-level --to 8").ok(), "helix.version: at level 8 already\n");
+    assert_eq!(cluster.run("cluster raise-level").ok(), "helix.version: raised from 24 to 25\n");
+    assert_eq!(cluster.run("cluster raise-level --to 25").ok(), "helix.version: at level 25 already\n");
     let advice = format!("For level {}, upgrade all nodes", Level::NEWEST.0);
     assert!(cluster.run("cluster raise-level").ok().contains(&advice));
-    cluster.run("cluster raise-level --to 7").error();
+    cluster.run("cluster raise-level --to 24").error();
 }

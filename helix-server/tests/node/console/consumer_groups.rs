@@ -1,6 +1,5 @@
 //! Groups of the consumer protocol, as operators see and configure them.
 
-use helix_server::levels::Level;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest,
@@ -9,7 +8,7 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 
 use super::answered;
-use crate::support::node::{Node, call, free_address, until};
+use crate::support::node::{Node, call, until};
 use crate::support::process::program;
 
 const INTERVAL: &str = "consumer.heartbeat.interval.ms";
@@ -79,18 +78,4 @@ async fn operators_see_targets_and_set_the_intervals_of_a_group() {
     let moving = &run(&node, &["groups", "describe", "shop"]).unwrap()["offsets"][1];
     assert_eq!((&moving["member"], &moving["target"]), (&json!("a"), &json!("b")));
     node.end().await;
-}
-
-#[tokio::test]
-async fn members_and_configurations_wait_for_their_feature_level_and_say_so() {
-    let directory = tempfile::tempdir().unwrap();
-    for newest in [Level::TRANSACTIONS, Level::NEWEST] {
-        let node = Node::of_release(newest, directory.path(), [&free_address(), &free_address()], &[]);
-        let refused = beat(&node, &joining("a")).await;
-        assert_eq!(refused.error_code, ResponseError::UnsupportedVersion.code());
-        assert!(refused.error_message.unwrap().contains("needs feature level 8"));
-        let set = run(&node, &["configs", "set", "--group", "shop", &format!("{INTERVAL}=7000")]);
-        assert!(set.unwrap_err().contains("needs level 8"));
-        node.end().await;
-    }
 }

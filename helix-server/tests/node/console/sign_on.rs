@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{get, post};
-use helix_server::levels::Level;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -14,7 +13,7 @@ use url::Url;
 
 use super::{CHANGES, PASSWORD, ask_with, basic, exchange, ready, write_users};
 use crate::support::http::Answer;
-use crate::support::node::{Node, assignments, free_address, until};
+use crate::support::node::{Node, assignments, until};
 use crate::support::provider::Provider;
 
 const CONSOLE: &str = "https://kafka.example";
@@ -237,15 +236,5 @@ async fn without_an_authorizer_only_listed_users_get_in_and_only_for_a_while() {
         until("the end", async || (status(&node, "welcome", json!({}), &user).await == 401).then_some(()))
             .await;
     }
-    node.end().await;
-}
-
-#[tokio::test]
-async fn a_sign_on_waits_for_its_feature_level() {
-    let settings = Issuer::start().await.settings(&["~allowed.users=alice"]);
-    let node = Node::alone_of(Level::DELETED_TOPICS, &free_address(), &texts(&settings));
-    ready(&node).await;
-    let refused = exchange(&node, "GET", "/console/oidc/start", &[HOST], "").await;
-    assert!(refused.status == 503 && refused.body.contains("raise-level"), "{}", refused.body);
     node.end().await;
 }

@@ -4,7 +4,6 @@ use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use helix_server::levels::Level;
 use helix_server::partition::batch::BatchHeader;
 use kafka_protocol::records::RecordBatchDecoder;
 use rand::{Rng, SeedableRng};
@@ -18,17 +17,12 @@ use crate::support::records::{expanding, packed};
 use crate::support::writer::{FEW_COORDINATORS, Writer};
 
 /// Everything is compacted as soon as it is written.
-const EAGER: [&str; 5] = [
-    "log.cleaner.backoff.ms=100",
-    "log.cleaner.min.cleanable.ratio=0",
-    "log.roll.ms=1",
-    "helix.levels.raise.after.ms=0",
-    ANY_TIME,
-];
+const EAGER: [&str; 4] =
+    ["log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0", "log.roll.ms=1", ANY_TIME];
 
-async fn start(newest: Level, directory: &Path, settings: &[&str]) -> (Node, TcpStream) {
+async fn start(directory: &Path, settings: &[&str]) -> (Node, TcpStream) {
     let arguments: Vec<&str> = EAGER.iter().chain(settings).flat_map(|setting| ["--set", *setting]).collect();
-    let node = Node::of_release(newest, directory, [&free_address(), &free_address()], &arguments);
+    let node = Node::start(directory, [&free_address(), &free_address()], &arguments);
     let connection = node.connect_to(TOPIC).await;
     (node, connection)
 }
@@ -85,17 +79,17 @@ async fn until_table(connection: &mut TcpStream, expected: &str) {
 }
 
 #[tokio::test]
-async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time() {
+async fn old_values_go_once_the_cleaner_is_enabled_and_tombstones_after_their_time() {
     let directory = tempfile::tempdir().unwrap();
     let compact = "log.cleanup.policy=compact";
-    let (node, mut connection) = start(Level::TAKEOVERS, directory.path(), &[compact]).await;
+    let (node, mut connection) = start(directory.path(), &[compact, "log.cleaner.enable=false"]).await;
     put(&mut connection, 1000, "abc").await;
     put(&mut connection, 5000, "aBd").await;
     put(&mut connection, 3000, "dE").await;
     assert_eq!(table(&mut connection).await, "0a 1b 2c 3a 4B 5d 6d 7E");
     node.end().await;
 
-    let (node, mut connection) = start(Level::COMPACTION, directory.path(), &[compact]).await;
+    let (node, mut connection) = start(directory.path(), &[compact]).await;
     until_table(&mut connection, "2c 3a 4B 6d 7E").await;
     for (timestamp, offset) in [(EARLIEST, 0), (LATEST, 8), (0, 2), (1003, 3), (5002, -1), (MAX_TIMESTAMP, 4)]
     {
@@ -104,7 +98,7 @@ async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time(
     node.end().await;
 
     let (node, mut connection) =
-        start(Level::COMPACTION, directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
+        start(directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
     until_table(&mut connection, "2c 3a 6d 7E").await;
     put(&mut connection, 6000, "c").await;
     until_table(&mut connection, "3a 6d 8c").await;
@@ -116,8 +110,7 @@ async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_
     let directory = tempfile::tempdir().unwrap();
     let both = "log.cleanup.policy=compact,delete";
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
-    let (node, mut connection) =
-        start(Level::COMPACTION, directory.path(), &[both, "log.retention.ms=-1"]).await;
+    let (node, mut connection) = start(directory.path(), &[both, "log.retention.ms=-1"]).await;
     put(&mut connection, 1000, "abc").await;
     put(&mut connection, 2000, "de").await;
     put(&mut connection, now_ms - 60_000, "fbf").await;
@@ -128,7 +121,7 @@ async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_
 
     // The clean section stays when the topic is no longer compacted.
     for settings in [&[both, "log.retention.check.interval.ms=100"][..], &[]] {
-        let (node, mut connection) = start(Level::COMPACTION, directory.path(), settings).await;
+        let (node, mut connection) = start(directory.path(), settings).await;
         until_table(&mut connection, "6b 7f").await;
         assert_eq!(list_offset(&mut connection, EARLIEST).await.offset, 5);
         node.end().await;
@@ -167,7 +160,7 @@ async fn until_kept(node: &Node, offset: i64) {
 #[tokio::test]
 async fn a_batch_that_cannot_be_read_stays_whole_with_all_later_tombstones() {
     let directory = tempfile::tempdir().unwrap();
-    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    let (node, mut connection) = start(directory.path(), &AT_ONCE[1..]).await;
     put(&mut connection, 1000, "axX").await;
     // A pass reads its first record, and meets the limit at the second.
     put_batch(&mut connection, expanding(&["a", "b"], 2000, 65, 0)).await;
@@ -176,7 +169,7 @@ async fn a_batch_that_cannot_be_read_stays_whole_with_all_later_tombstones() {
 
     let compacted = "0a 3[2] 5B 7c 8d";
     for deletes in [false, true] {
-        let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+        let (node, mut connection) = start(directory.path(), &AT_ONCE).await;
         until("the removal of the first tombstone", async || {
             let table = table(&mut connection).await;
             // A fetch that fails cuts the table short.
@@ -203,13 +196,13 @@ async fn a_batch_that_would_grow_stays_whole_until_all_its_records_are_dead() {
     rand::rngs::SmallRng::seed_from_u64(1).fill_bytes(&mut value[..600_000]);
     let large = Record { value: Some(value.repeat(5).into()), ..record(0, 1000, Some("a")) };
     let small = Record { value: Some(Bytes::new()), ..record(1, 1000, Some("b")) };
-    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[..2]).await;
+    let (node, mut connection) = start(directory.path(), &AT_ONCE[..2]).await;
     put_batch(&mut connection, packed(&batch(&[large, small]))).await;
     put(&mut connection, 2000, "Bcc").await;
     until_kept(&node, 0).await;
     node.end().await;
 
-    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    let (node, mut connection) = start(directory.path(), &AT_ONCE).await;
     until_kept(&node, 0).await;
     assert_eq!(table(&mut connection).await, "0[2] 2B 4c");
     put(&mut connection, 3000, "a").await;
@@ -220,13 +213,13 @@ async fn a_batch_that_would_grow_stays_whole_until_all_its_records_are_dead() {
 #[tokio::test]
 async fn batches_that_take_several_steps_or_have_many_records_are_filtered() {
     let directory = tempfile::tempdir().unwrap();
-    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    let (node, mut connection) = start(directory.path(), &AT_ONCE[1..]).await;
     for key in ["a", "b", "c"] {
         put_batch(&mut connection, expanding(&["x", "x", "x", "x", key], 1000, 7, 0)).await;
     }
     put(&mut connection, 2000, &"xy".repeat(9000)).await;
     node.end().await;
-    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    let (node, mut connection) = start(directory.path(), &AT_ONCE).await;
     until_table(&mut connection, "0[1] 5[1] 10[1] 18013x 18014y").await;
     node.end().await;
 }
@@ -285,7 +278,7 @@ async fn a_reader_gets_past_an_aborted_batch_that_was_before_an_open_transaction
 
 /// A node whose only copy of the record "1b" is damaged.
 async fn damaged(directory: &Path, is_in_clean_section: bool) -> (Cluster, TcpStream) {
-    let (node, mut connection) = start(Level::NEWEST, directory, &AT_ONCE).await;
+    let (node, mut connection) = start(directory, &AT_ONCE).await;
     let cluster = Cluster { node };
     for key in ["a", "b", "c"] {
         // Each fills a page.
@@ -307,7 +300,7 @@ async fn damaged(directory: &Path, is_in_clean_section: bool) -> (Cluster, TcpSt
             file.write_all_at(b"X", at as u64).unwrap();
         }
     }
-    let (node, mut connection) = start(Level::NEWEST, directory, &AT_ONCE).await;
+    let (node, mut connection) = start(directory, &AT_ONCE).await;
     until_table(&mut connection, "0a").await;
     (Cluster { node }, connection)
 }

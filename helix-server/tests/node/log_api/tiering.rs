@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use helix_server::levels::Level;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -15,11 +14,11 @@ use crate::support::writer::{FEW_COORDINATORS, Writer};
 
 const TIERED: &str = "configs set --topic topic remote.storage.enable=true segment.ms=1 local.retention.ms=0";
 
-async fn start(level: Level, data: &TempDir, url: &str) -> (Cluster, TcpStream) {
-    start_with(level, data, url, &["log.retention.check.interval.ms=100"]).await
+async fn start(data: &TempDir, url: &str) -> (Cluster, TcpStream) {
+    start_with(data, url, &["log.retention.check.interval.ms=100"]).await
 }
 
-async fn start_with(level: Level, data: &TempDir, url: &str, more: &[&str]) -> (Cluster, TcpStream) {
+async fn start_with(data: &TempDir, url: &str, more: &[&str]) -> (Cluster, TcpStream) {
     let store = format!("helix.remote.store={url}");
     let settings = [
         ANY_TIME,
@@ -29,17 +28,16 @@ async fn start_with(level: Level, data: &TempDir, url: &str, more: &[&str]) -> (
         "log.retention.ms=-1",
         "log.cleaner.backoff.ms=100",
         "helix.remote.sweep.interval.ms=1000",
-        "helix.levels.raise.after.ms=0",
     ];
     let settings = assignments(&[&settings, more].concat());
-    let node = Node::of_release(level, data.path(), [&free_address(), &free_address()], &settings);
+    let node = Node::start(data.path(), [&free_address(), &free_address()], &settings);
     let connection = node.connect_to(TOPIC).await;
     (Cluster { node }, connection)
 }
 
 async fn tiered(url: &str) -> (Cluster, TcpStream, TempDir) {
     let data = tempfile::tempdir().unwrap();
-    let (cluster, connection) = start(Level::NEWEST, &data, url).await;
+    let (cluster, connection) = start(&data, url).await;
     cluster.run(TIERED).ok();
     (cluster, connection, data)
 }
@@ -78,16 +76,9 @@ fn objects(folder: &TempDir) -> Vec<PathBuf> {
 async fn a_topic_keeps_its_records_when_it_gets_a_store_later() {
     let (data, (url, _folder)) = (tempfile::tempdir().unwrap(), store());
     let lines = Vec::from_iter((0..3000).map(|it| format!("{it:01000}\n"))).concat();
-    for (round, (level, url, state)) in [
-        (Level::MIRRORS, "", "no store"),
-        (Level::MIRRORS, &url, "level 13"),
-        (Level::NEWEST, &url, "\"local_start\":3000"),
-        (Level::NEWEST, &url, "\"tiered_end\":3000"),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        let (cluster, _) = start(level, &data, url).await;
+    let rounds = [("", "no store"), (&url, "\"local_start\":3000"), (&url, "\"tiered_end\":3000")];
+    for (round, (url, state)) in rounds.into_iter().enumerate() {
+        let (cluster, _) = start(&data, url).await;
         if round == 0 {
             cluster.run(TIERED).ok();
             cluster.run_with("produce topic", &lines).ok();
@@ -96,14 +87,14 @@ async fn a_topic_keeps_its_records_when_it_gets_a_store_later() {
         assert!(cluster.run("consume topic").ok() == lines);
         cluster.node.end().await;
     }
-    let (cluster, _) = start(Level::NEWEST, &data, "").await;
+    let (cluster, _) = start(&data, "").await;
     until_described(&cluster, "tiering", "node 1: this node has no store").await;
 }
 
 #[tokio::test]
 async fn the_tiered_end_counts_only_what_a_recovery_would_find() {
     let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (cluster, _) = start(Level::NEWEST, &data, &format!("file://{}", folder.path().display())).await;
+    let (cluster, _) = start(&data, &format!("file://{}", folder.path().display())).await;
     let own = until("the cluster's folder", async || std::fs::read_dir(&folder).ok()?.next()?.ok()).await;
     let obstacle = own.path().join("descriptions");
     std::fs::write(&obstacle, "").unwrap();
@@ -215,7 +206,7 @@ async fn no_record_is_uploaded_that_was_written_after_uploads_were_switched_off(
         // The limit spreads the uploaders over the second between two rounds of the worker.
         let settings = ["remote.log.manager.copy.max.bytes.per.second=1000"];
         let url = format!("file://{}", folder.path().display());
-        let (cluster, mut connection) = start_with(Level::NEWEST, &data, &url, &settings).await;
+        let (cluster, mut connection) = start_with(&data, &url, &settings).await;
         let lines = Vec::from_iter((0..16).map(|it| format!("{}\n", json!({"partition": it, "value": "v"}))));
         let produce_to_all = || {
             cluster.run_with("produce wide --input json --keep-partitions", &lines.concat()).ok();
@@ -276,14 +267,9 @@ async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
         cluster.node.end().await;
         drop(std::mem::replace(&mut data, tempfile::tempdir().unwrap()));
         // Its default retention would delete these records.
-        cluster = start_with(
-            Level::NEWEST,
-            &data,
-            &url,
-            &["log.retention.check.interval.ms=100", "log.retention.bytes=1"],
-        )
-        .await
-        .0;
+        cluster = start_with(&data, &url, &["log.retention.check.interval.ms=100", "log.retention.bytes=1"])
+            .await
+            .0;
         let attach = format!("tier attach {url} --no-gap --json --cluster {}", id.as_str().unwrap());
         assert_has(cluster.run(&attach).failure(), "has a topic of this name");
         cluster.run("topics delete topic").ok();
@@ -310,7 +296,7 @@ async fn an_attached_history_keeps_the_gap_of_an_earlier_attachment_on_record() 
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     for (end, data) in [50_000_002, 100_000_003].into_iter().zip(&directories) {
         let lost_id = last.run("cluster --json").json()["cluster_id"].as_str().unwrap().to_owned();
-        let (cluster, _) = start(Level::NEWEST, data, &url).await;
+        let (cluster, _) = start(data, &url).await;
         cluster.run("topics delete topic").ok();
         cluster.run(&format!("tier attach {url} --cluster {lost_id} --gap 50000000")).ok();
         connection = cluster.node.connect_to(TOPIC).await;
@@ -330,7 +316,7 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
         produce(&mut connection, 1).await;
         until_trimmed(&mut connection, end).await;
     }
-    let (history, (cluster, _)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
+    let (history, (cluster, _)) = (objects(&folder), start(&data, &url).await);
     cluster.run("topics delete topic").ok();
     cluster.run(&format!("tier attach {url} --no-gap")).ok();
     let mut connection = cluster.node.connect_to(TOPIC).await;
@@ -370,15 +356,18 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
 async fn earlier_history_is_described_and_checked_once_its_cluster_owns_it() {
     let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let url = format!("file://{}", folder.path().display());
-    let (old, mut connection) = start(Level::SHARE_GROUPS, &data, &url).await;
+    let (old, mut connection) = start(&data, &url).await;
     old.run(TIERED).ok();
     for end in 1..=4 {
         produce(&mut connection, 1).await;
         until_trimmed(&mut connection, end).await;
     }
     old.node.end().await;
+    // History from below feature level 17 has no descriptions.
+    let own = std::fs::read_dir(&folder).unwrap().next().unwrap().unwrap();
+    std::fs::remove_dir_all(own.path().join("descriptions")).unwrap();
     // With another address, it may be a copy.
-    let (history, (cluster, mut connection)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
+    let (history, (cluster, mut connection)) = (objects(&folder), start(&data, &url).await);
     delete_records(&mut connection, 1).await;
     until("the condition", async || {
         format!("{:?}", cluster.run("cluster health")).contains("may not delete").then_some(())

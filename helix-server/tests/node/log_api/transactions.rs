@@ -5,7 +5,6 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
-use helix_server::levels::Level;
 use helix_server::partition::batch::Producer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -14,8 +13,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{
-    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ApiKey, ApiVersionsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
+    AddOffsetsToTxnResponse, AddPartitionsToTxnResponse, ApiKey, DeleteTopicsRequest, DeleteTopicsResponse,
+    DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
     DescribeTransactionsResponse, EndTxnResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListTransactionsRequest, ListTransactionsResponse, OffsetFetchResponse, ProduceResponse, ProducerId,
@@ -28,14 +27,14 @@ use tokio::net::TcpStream;
 use crate::program::Cluster;
 use crate::support::node::{Node, call, free_address, response, until};
 use crate::support::process::program;
-use crate::support::requests::{api_versions, encoded, framed};
+use crate::support::requests::{encoded, framed};
 use crate::support::transactional::{END_TXN, INPUT, PRODUCE, Sender, TXN_OFFSET_COMMIT};
 
 const TOPIC: &str = INPUT;
 
-fn start(newest: Level, directory: &Path) -> Node {
+fn start(directory: &Path) -> Node {
     let settings = ["--set", "offsets.topic.num.partitions=1", "--set", "log.retention.ms=-1"];
-    Node::of_release(newest, directory, [&free_address(), &free_address()], &settings)
+    Node::start(directory, [&free_address(), &free_address()], &settings)
 }
 
 struct Client {
@@ -161,7 +160,7 @@ impl Client {
 async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
     for raises_epoch in [false, true] {
         let directory = tempfile::tempdir().unwrap();
-        let node = start(Level::NEWEST, directory.path());
+        let node = start(directory.path());
         let mut client = Client::new(&node, raises_epoch).await;
         for (offset, outcome) in [(0, Some(true)), (2, Some(false)), (4, None)] {
             assert_eq!(client.write().await, Ok(offset));
@@ -172,7 +171,7 @@ async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
         }
         assert_eq!((client.read(5).await, client.offset().await), ((4, vec![2]), 100));
         node.end().await;
-        let node = start(Level::NEWEST, directory.path());
+        let node = start(directory.path());
         client.connection = node.connect_to(TOPIC).await;
         assert_eq!((client.read(5).await, client.offset().await), ((4, vec![2]), 100));
         let mut successor = Client::new(&node, raises_epoch).await;
@@ -186,7 +185,7 @@ async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
 #[tokio::test]
 async fn a_late_end_does_not_commit_half_of_the_next_transaction() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::NEWEST, directory.path());
+    let node = start(directory.path());
     let mut client = Client::new(&node, false).await;
     assert_eq!(
         client.produce().await,
@@ -207,7 +206,7 @@ async fn a_late_end_does_not_commit_half_of_the_next_transaction() {
 #[tokio::test]
 async fn operators_see_an_open_transaction_and_cannot_break_it() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::NEWEST, directory.path());
+    let node = start(directory.path());
     let mut client = Client::new(&node, true).await;
     client.write().await.unwrap();
     let request = ListTransactionsRequest::default().with_state_filters(vec!["Ongoing".into()]);
@@ -249,7 +248,7 @@ async fn operators_see_an_open_transaction_and_cannot_break_it() {
 #[tokio::test]
 async fn consume_prints_aborted_and_open_transactions_only_on_request() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::NEWEST, directory.path());
+    let node = start(directory.path());
     let mut client = Client::new(&node, true).await;
     for is_commit in [false, true] {
         client.write().await.unwrap();
@@ -265,27 +264,9 @@ async fn consume_prints_aborted_and_open_transactions_only_on_request() {
 }
 
 #[tokio::test]
-async fn transactions_wait_for_their_feature_level_and_say_so() {
-    let directory = tempfile::tempdir().unwrap();
-    for newest in [Level::COMPACTION, Level::NEWEST] {
-        let node = start(newest, directory.path());
-        let mut connection = node.connect_to(TOPIC).await;
-        let versions: ApiVersionsResponse =
-            call(&mut connection, ApiKey::ApiVersions, 4, &api_versions(4)).await;
-        assert!(versions.finalized_features.iter().all(|it| it.name.as_str() != "transaction.version"));
-        let request = FindCoordinatorRequest::default().with_key("id".into()).with_key_type(1);
-        let found: FindCoordinatorResponse =
-            call(&mut connection, ApiKey::FindCoordinator, 3, &request).await;
-        assert_eq!(found.error_code, ResponseError::CoordinatorNotAvailable.code());
-        assert!(found.error_message.unwrap().contains("need feature level 7"));
-        node.end().await;
-    }
-}
-
-#[tokio::test]
 async fn a_late_batch_does_not_join_the_next_transaction() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::NEWEST, directory.path());
+    let node = start(directory.path());
     let mut client = Client::new(&node, false).await;
     client.write().await.unwrap();
     let mut old = std::mem::replace(&mut client.connection, node.connect().await);
@@ -339,7 +320,7 @@ fn damage_abort_marker(directory: &Path, count: usize) {
 async fn a_transaction_stays_aborted_when_its_corrupt_marker_is_dropped() {
     for damaged_bytes in [1, 20] {
         let directory = tempfile::tempdir().unwrap();
-        let node = start(Level::NEWEST, directory.path());
+        let node = start(directory.path());
         let mut client = Client::new(&node, false).await;
         for is_commit in [false, true] {
             client.write().await.unwrap();
@@ -349,7 +330,7 @@ async fn a_transaction_stays_aborted_when_its_corrupt_marker_is_dropped() {
         node.end().await;
         damage_abort_marker(directory.path(), damaged_bytes);
 
-        let cluster = Cluster { node: start(Level::NEWEST, directory.path()) };
+        let cluster = Cluster { node: start(directory.path()) };
         cluster.node.connect_to(TOPIC).await;
         let dropped = cluster.run(&format!("topics drop-damaged {TOPIC} --json")).json();
         assert_eq!(

@@ -149,14 +149,11 @@ async fn a_compacted_mirror_with_wide_gaps_and_an_empty_end_restarts_and_is_mirr
 }
 
 #[tokio::test]
-async fn a_copier_needs_another_cluster_with_the_feature_level() {
-    let node = Node::alone_of(Level::HISTORY, &free_address(), &[]);
-    let pair = Pair { source: ready(Node::alone(&SETTINGS)).await, helix: Cluster { node } };
-    assert!(create(&pair.helix, &[]).await.is_nil());
-    assert_has(pair.mirror("run").failure(), "feature level 12");
+async fn a_copier_needs_another_cluster() {
+    let cluster = ready(Node::alone(&SETTINGS)).await;
     assert_has(
-        pair.source.run(&format!("mirror run --source {}", pair.source.node.kafka)).failure(),
+        cluster.run(&format!("mirror run --source {}", cluster.node.kafka)).failure(),
         "the same cluster",
     );
-    assert_has(pair.source.run("mirror run").failure(), "--source HOST:PORT");
+    assert_has(cluster.run("mirror run").failure(), "--source HOST:PORT");
 }

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use futures_util::TryStreamExt;
-use helix_server::levels::Level;
 use helix_wal::disk::FaultyDisk;
 use object_store::ObjectStore;
 use object_store::path::Path as Name;
@@ -19,9 +18,9 @@ use crate::machine::Machine;
 use crate::plan::{Extras, Plan};
 use crate::world::World;
 
-async fn cluster(level: Level) -> World {
+async fn cluster() -> World {
     let extras = Extras { store: Some(0), ..Extras::default() };
-    let world = start(Plan { extras, releases: Some((0, vec![level; 3])), ..calm_plan(3, 0) }).await;
+    let world = start(Plan { extras, ..calm_plan(3, 0) }).await;
     world.witness.allow_deletions();
     sweeps().await;
     world
@@ -80,8 +79,8 @@ async fn count_set_aside(world: &World) -> usize {
 }
 
 /// A cluster that has lost a tiered topic, and the segments of that. Its store is down.
-async fn without_payments(level: Level) -> (World, BTreeSet<Name>) {
-    let mut world = cluster(level).await;
+async fn without_payments() -> (World, BTreeSet<Name>) {
+    let mut world = cluster().await;
     let copies = copy_disks(&mut world).await;
     let payments = upload(&world, &create(&world, "payments").await, 3).await;
     stop_store(&world, 100_000);
@@ -92,7 +91,7 @@ async fn without_payments(level: Level) -> (World, BTreeSet<Name>) {
 #[test]
 fn a_deleted_topic_takes_no_history_of_an_earlier_one_with_its_group_id() {
     block_on(async {
-        let (mut world, payments) = without_payments(Level::NEWEST).await;
+        let (mut world, payments) = without_payments().await;
         admin::delete(&world.nodes, &untiered(&world).await.topic).await;
         world.machines.iter_mut().for_each(Machine::kill_process);
         stop_store(&world, 0);
@@ -103,11 +102,12 @@ fn a_deleted_topic_takes_no_history_of_an_earlier_one_with_its_group_id() {
 }
 
 #[test]
-fn below_level_22_unknown_history_is_set_aside_before_its_group_id_returns() {
+fn unknown_history_is_set_aside_before_its_group_id_returns() {
     block_on(async {
-        let (world, payments) = without_payments(Level::ARBITRATION).await;
+        let (world, payments) = without_payments().await;
         stop_store(&world, 0);
         sweeps().await;
+        assert_eq!(count_set_aside(&world).await, 1);
         admin::delete(&world.nodes, &untiered(&world).await.topic).await;
         sweeps().await;
         assert_eq!((world.store.segments().await, count_set_aside(&world).await), (payments, 1));
@@ -117,7 +117,7 @@ fn below_level_22_unknown_history_is_set_aside_before_its_group_id_returns() {
 #[test]
 fn a_tiered_topic_deletes_only_its_own_segments_in_a_folder_that_it_shares() {
     block_on(async {
-        let (world, payments) = without_payments(Level::NEWEST).await;
+        let (world, payments) = without_payments().await;
         let clicks = create(&world, "clicks").await;
         stop_store(&world, 0);
         upload(&world, &clicks, 5).await;
@@ -134,7 +134,7 @@ fn a_tiered_topic_deletes_only_its_own_segments_in_a_folder_that_it_shares() {
 #[test]
 fn the_later_history_of_a_restored_topic_stays_until_that_topic_is_deleted() {
     block_on(async {
-        let mut world = cluster(Level::NEWEST).await;
+        let mut world = cluster().await;
         let clicks = create(&world, "clicks").await;
         upload(&world, &clicks, 2).await;
         let copies = copy_disks(&mut world).await;

@@ -41,7 +41,7 @@ pub(crate) enum ShareCall {
 pub(crate) enum LeaderCall {
     /// `start` counts only if there is no progress yet.
     Load { leader_epoch: i32, start: Option<i64> },
-    /// Below level 18, all members share one turn.
+    /// A leader of 0.4.0 sends it only while its metadata is older than level 18.
     Store { owner: Owner, progress: Progress, wants_turn: bool },
     /// A member gets suspects only from the partition that has its turn, so a crash has one possible cause.
     StoreWithTurns { owner: Owner, progress: Progress, wish: Wish },

@@ -3,7 +3,6 @@
 
 use super::call::{LeaderCall, LeaderResponse, ShareCall};
 use super::progress::{Owned, Owner, PROGRESS_TAG, Progress, Refusal};
-use super::turns::{EVERYONE, Wish};
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::GroupCall;
 use crate::coordinator::groups::committed::{CommittedOffset, OffsetKey};
@@ -71,15 +70,7 @@ impl Groups {
                     owned.map_or_else(|| self.begin(group, partition, first), Ok)?.load(leader_epoch)?;
                 Ok((owned.clone(), LeaderResponse::Loaded(owned)))
             }
-            (LeaderCall::Store { owner, progress, wants_turn }, owned) => {
-                let owned = owned.ok_or(Refusal::Fenced)?.store(owner, progress)?;
-                let wish = Wish {
-                    candidates: Vec::from_iter(wants_turn.then(|| EVERYONE.to_owned())),
-                    ..Wish::default()
-                };
-                let has_turn = !group.turns.grant(partition.group, wish, now.instant).is_empty();
-                Ok((owned, LeaderResponse::Stored { has_turn }))
-            }
+            (LeaderCall::Store { .. }, _) => Err(Refusal::TryAgain),
             (LeaderCall::StoreWithTurns { owner, progress, wish }, owned) => {
                 let owned = owned.ok_or(Refusal::Fenced)?.store(owner, progress)?;
                 Ok((

@@ -9,8 +9,6 @@ use tokio::time::Instant;
 
 /// A leader uses a turn for this long after it has asked. The coordinator reserves it for twice as long.
 pub(crate) const TURN_TIME: Duration = Duration::from_secs(5);
-/// Stands for all members while they share one turn.
-pub(crate) const EVERYONE: &str = "";
 
 /// The members whose turns a partition wants. It gives up all others.
 #[derive(Debug, Default, Serialize, Deserialize)]
