@@ -50,7 +50,7 @@ pub(super) async fn handle(
             return spelled.iter().map(|_| Ok(CommandOutcome::Done)).collect();
         }
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let mut outcomes = broker.controller().submit_each(spelled.concat(), deadline).await.into_iter();
+        let mut outcomes = broker.controller().submit_all(spelled.concat(), deadline).await.into_iter();
         let of_change = |all: &Vec<_>| outcomes.by_ref().take(all.len()).reduce(Result::and);
         spelled.iter().filter_map(of_change).collect()
     };

@@ -174,7 +174,7 @@ pub(super) async fn change<R: AlteredResource>(
             if validate_only {
                 return changes.iter().map(|_| Ok(CommandOutcome::Done)).collect();
             }
-            broker.controller().submit_each(changes, Instant::now() + CHANGE_TIMEOUT).await
+            broker.controller().submit_all(changes, Instant::now() + CHANGE_TIMEOUT).await
         };
         outcomes.extend(submit_valid(changes, submit).await.into_iter().map(|outcome| outcome.map(drop)));
     }

@@ -52,8 +52,10 @@ async fn set(broker: &Broker, node: NodeId, state: NodeState) -> Result<(), ApiE
 }
 
 async fn demote(broker: &Broker, node: NodeId, is_demoted: bool) -> Result<(), ApiError> {
-    let outcome =
-        broker.controller().submit_any(Command::SetDemoted(node, is_demoted), Instant::now() + TIMEOUT).await;
+    let outcome = broker
+        .controller()
+        .submit_until(Command::SetDemoted(node, is_demoted), Instant::now() + TIMEOUT)
+        .await;
     outcome.map(drop).map_err(|error| ApiError::from(&error))
 }
 

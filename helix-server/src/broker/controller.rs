@@ -101,45 +101,25 @@ impl Controller {
         command: MetadataCommand,
         timeout: Duration,
     ) -> Result<CommandOutcome, SubmitError> {
-        self.submit_until(command, Instant::now() + timeout).await
+        self.submit_until(command.into(), Instant::now() + timeout).await
     }
 
     /// Submits independent commands concurrently. Returns their outcomes in order.
-    pub async fn submit_all(
+    pub(crate) async fn submit_all(
         &self,
-        commands: impl IntoIterator<Item = MetadataCommand>,
+        commands: impl IntoIterator<Item = impl Into<Command>>,
         deadline: Instant,
     ) -> Vec<Result<CommandOutcome, SubmitError>> {
-        self.submit_each(commands.into_iter().map(Command::Earlier).collect(), deadline).await
-    }
-
-    /// Like [`Self::submit_all`], for the commands of all levels.
-    pub(crate) async fn submit_each(
-        &self,
-        commands: Vec<Command>,
-        deadline: Instant,
-    ) -> Vec<Result<CommandOutcome, SubmitError>> {
+        let commands: Vec<Command> = commands.into_iter().map(Into::into).collect();
         stream::iter(commands)
-            .map(|command| self.submit_any(command, deadline))
+            .map(|command| self.submit_until(command, deadline))
             .buffered(MAX_SUBMITTED)
             .collect()
             .await
     }
 
     /// Like [`Self::submit`], with a deadline.
-    ///
-    /// # Errors
-    /// As for [`Self::submit`].
-    pub async fn submit_until(
-        &self,
-        command: MetadataCommand,
-        deadline: Instant,
-    ) -> Result<CommandOutcome, SubmitError> {
-        self.submit_any(Command::Earlier(command), deadline).await
-    }
-
-    /// Like [`Self::submit_until`], for the commands of all levels.
-    pub(crate) async fn submit_any(
+    pub(crate) async fn submit_until(
         &self,
         command: Command,
         deadline: Instant,

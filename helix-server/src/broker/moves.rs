@@ -39,7 +39,7 @@ impl Broker {
         for part in wanted.chunks(PARTITIONS_PER_COMMAND) {
             let (first, command) =
                 (outcomes.len(), MetadataCommand::Move { reason, partitions: part.to_vec() });
-            let outcome = self.controller().submit_until(command, deadline).await;
+            let outcome = self.controller().submit_until(command.into(), deadline).await;
             outcomes.resize(first + part.len(), outcome.as_ref().map(drop).map_err(Clone::clone));
             if let Ok(CommandOutcome::Reassigned { refused }) = outcome {
                 for (place, error) in refused {

@@ -39,7 +39,7 @@ impl Broker {
         moves.truncate(MAX_LINES);
         if !wanted.dry_run {
             // This also shows that the metadata has a leader.
-            let released = self.controller().submit_any(release, Instant::now() + SUBMIT_TIMEOUT).await;
+            let released = self.controller().submit_until(release, Instant::now() + SUBMIT_TIMEOUT).await;
             released.map_err(|error| error.to_string())?;
             self.carry_out(plan, Reason::Balance).await.map_err(|error| error.to_string())?;
         }

@@ -68,7 +68,7 @@ impl Broker {
     pub(crate) async fn hold_retention(&self) {
         if self.image().levels().helix() >= Level::RECOVERIES {
             let _has_no_leader =
-                self.controller().submit_any(Command::Hold, Instant::now() + ELECTION_TIME).await;
+                self.controller().submit_until(Command::Hold, Instant::now() + ELECTION_TIME).await;
         }
     }
 
@@ -76,7 +76,7 @@ impl Broker {
         if !self.image().recoveries().is_holding() {
             return Ok(());
         }
-        self.controller().submit_any(Command::ReleaseHold, Instant::now() + SUBMIT_TIMEOUT).await.map(drop)
+        self.controller().submit_until(Command::ReleaseHold, Instant::now() + SUBMIT_TIMEOUT).await.map(drop)
     }
 
     /// Lets these partitions return to their numbers of replicas.
@@ -96,7 +96,7 @@ impl Broker {
     ) -> Result<(), SubmitError> {
         let has_level = self.image().levels().helix() >= Level::RECOVERIES;
         for part in all.chunks(PARTITIONS_PER_COMMAND).filter(|_| has_level) {
-            self.controller().submit_any(command(part.to_vec()), Instant::now() + SUBMIT_TIMEOUT).await?;
+            self.controller().submit_until(command(part.to_vec()), Instant::now() + SUBMIT_TIMEOUT).await?;
         }
         Ok(())
     }

@@ -134,14 +134,16 @@ impl Broker {
                 true => Command::WithDefaultFactor(MetadataCommand::CreateTopic(topic)),
                 false => creating(MetadataCommand::CreateTopic(topic), unplaced.is_none()),
             };
-            let commands = part.into_iter().zip(&unplaced).map(command).collect();
-            let submitted = self.controller().submit_each(commands, deadline).await;
+            let commands = Vec::from_iter(part.into_iter().zip(&unplaced).map(command));
+            let submitted = self.controller().submit_all(commands, deadline).await;
             drop(choice);
             for (unplaced, outcome) in unplaced.into_iter().zip(submitted) {
                 outcomes.push(match (unplaced, outcome) {
                     // A chosen node has begun to leave in the meantime.
                     (Some(topic), Err(SubmitError::Refused(CommandError::InvalidAssignment { .. }))) => {
-                        self.controller().submit_until(MetadataCommand::CreateTopic(topic), deadline).await
+                        self.controller()
+                            .submit_until(MetadataCommand::CreateTopic(topic).into(), deadline)
+                            .await
                     }
                     (_, outcome) => outcome,
                 });
@@ -187,7 +189,7 @@ impl Broker {
             Some(losses) => Command::CreateAfterLoss(topic, history, losses),
             None => Command::CreateAttached(topic, history),
         };
-        let outcome = self.controller().submit_any(command, deadline).await?;
+        let outcome = self.controller().submit_until(command, deadline).await?;
         self.submit_in_parts(&all_losses, Command::SetLosses).await.map(|()| outcome)
     }
 
@@ -250,7 +252,7 @@ impl Broker {
                     creating(wanted.command(assignments), wanted.assignments.is_some())
                 })
                 .collect();
-            let submitted = self.controller().submit_each(commands, deadline).await;
+            let submitted = self.controller().submit_all(commands, deadline).await;
             drop(choice);
             for (wanted, mut outcome) in part.iter().zip(submitted) {
                 // Another request has added partitions in the meantime, so the chosen replicas are for a
@@ -258,7 +260,7 @@ impl Broker {
                 if matches!(outcome, Err(SubmitError::Refused(CommandError::InvalidAssignment { .. })))
                     && wanted.assignments.is_none()
                 {
-                    outcome = self.controller().submit_until(wanted.command(None), deadline).await;
+                    outcome = self.controller().submit_until(wanted.command(None).into(), deadline).await;
                 }
                 outcomes.push(outcome);
             }

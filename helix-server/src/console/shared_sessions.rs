@@ -36,7 +36,7 @@ fn no_controller() -> Refusal {
 
 /// Returns once the change holds on every node.
 pub(super) async fn change(broker: &Broker, change: SessionChange) -> Result<(), Refusal> {
-    let submitted = broker.controller().submit_any(Command::Session(change), Instant::now() + PATIENCE);
+    let submitted = broker.controller().submit_until(Command::Session(change), Instant::now() + PATIENCE);
     submitted.await.map_err(|_| no_controller())?;
     if !planted("logout-ignores-leases") {
         tokio::time::sleep(LEASE + LEASE_MARGIN).await;

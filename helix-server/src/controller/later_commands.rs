@@ -77,6 +77,12 @@ pub(crate) enum Command {
     CopyExtents(Uuid, Extents),
 }
 
+impl From<MetadataCommand> for Command {
+    fn from(command: MetadataCommand) -> Self {
+        Self::Earlier(command)
+    }
+}
+
 impl Command {
     /// The feature level that the command needs. The match has no wildcard: a command with too low a level
     /// would stop the nodes that don't know it.

@@ -57,8 +57,8 @@ async fn confirmed_term(broker: &Broker, group: GroupId) -> Option<(GroupId, Ter
 }
 
 async fn submit<T: Clone>(broker: &Broker, items: &[T], command: fn(Vec<T>) -> Command) {
-    let commands = items.chunks(PARTITIONS_PER_COMMAND).map(|part| command(part.to_vec())).collect();
-    let outcomes = broker.controller().submit_each(commands, Instant::now() + SUBMIT_TIMEOUT).await;
+    let commands = Vec::from_iter(items.chunks(PARTITIONS_PER_COMMAND).map(|part| command(part.to_vec())));
+    let outcomes = broker.controller().submit_all(commands, Instant::now() + SUBMIT_TIMEOUT).await;
     if let Some(error) = outcomes.into_iter().find_map(Result::err) {
         debug!(%error, "the metadata has not answered; asking again");
     }

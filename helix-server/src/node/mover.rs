@@ -69,7 +69,7 @@ impl Mover {
     async fn submit(&self, arrivals: Vec<Arrival>) -> bool {
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         let submitted =
-            self.broker.controller().submit_until(MetadataCommand::Moved(arrivals), deadline).await;
+            self.broker.controller().submit_until(MetadataCommand::Moved(arrivals).into(), deadline).await;
         // At the deadline, the image may still lack the command.
         if submitted.inspect_err(|error| debug!(%error, "cannot report moves")).is_err()
             || Instant::now() >= deadline

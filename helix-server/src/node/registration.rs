@@ -169,7 +169,7 @@ impl Registration {
     }
 
     async fn submit(&self, level: Level) -> Result<CommandOutcome, SubmitError> {
-        self.controller.submit_any(self.command(level), Instant::now() + REGISTER_TIMEOUT).await
+        self.controller.submit_until(self.command(level), Instant::now() + REGISTER_TIMEOUT).await
     }
 
     fn command(&self, level: Level) -> Command {
@@ -209,7 +209,7 @@ impl Registration {
     }
 
     async fn add(&self, command: Command) {
-        if let Err(error) = self.controller.submit_any(command, Instant::now() + REGISTER_TIMEOUT).await {
+        if let Err(error) = self.controller.submit_until(command, Instant::now() + REGISTER_TIMEOUT).await {
             warn!(%error, "the cluster does not know the abilities and settings of this node yet; trying again");
             tokio::time::sleep(RETRY_PAUSE).await;
         }

@@ -47,7 +47,7 @@ pub(super) async fn review(broker: &Broker, image: &ClusterImage) -> Result<(), 
 impl Review<'_> {
     async fn set_dead(&self, node: NodeId, is_dead: bool) -> Result<bool, SubmitError> {
         let command = Command::SetDead(node, is_dead);
-        self.broker.controller().submit_any(command, Instant::now() + SUBMIT_TIMEOUT).await.map(|_| true)
+        self.broker.controller().submit_until(command, Instant::now() + SUBMIT_TIMEOUT).await.map(|_| true)
     }
 
     async fn replace(&self, facts: Facts, wishes: Wishes) -> Vec<Reassignment> {

@@ -154,7 +154,7 @@ fn id_of(image: &ClusterImage, plan: &GroupPlan) -> Option<PartitionId> {
 async fn submit(broker: &Broker, changes: Vec<(PartitionId, Vec<Lost>)>) -> Result<(), SubmitError> {
     for part in changes.chunks(PARTITIONS_PER_COMMAND) {
         let command = Command::SetLosses(part.to_vec());
-        broker.controller().submit_any(command, Instant::now() + RECORD_TIMEOUT).await?;
+        broker.controller().submit_until(command, Instant::now() + RECORD_TIMEOUT).await?;
     }
     Ok(())
 }

@@ -93,7 +93,7 @@ impl SchemaRegistry {
         let (begun, until) = (Instant::now(), asked + PATIENCE);
         self.broker()
             .controller()
-            .submit_any(Command::Release(Vec::new()), until)
+            .submit_until(Command::Release(Vec::new()), until)
             .await
             .ok()
             .filter(|_| Instant::now() < until)

@@ -200,7 +200,7 @@ impl ObjectDeletion<'_> {
     }
 
     async fn submit(&self, command: Command) -> Result<(), String> {
-        let outcome = self.broker.controller().submit_any(command, Instant::now() + PATIENCE).await;
+        let outcome = self.broker.controller().submit_until(command, Instant::now() + PATIENCE).await;
         outcome.map(drop).map_err(|it| it.to_string())
     }
 }

@@ -82,7 +82,7 @@ pub(in crate::node) async fn attach(broker: &Broker, groups: &BTreeSet<GroupId>)
     for part in found.chunks(GROUPS_PER_MESSAGE) {
         if let Err(error) = broker
             .controller()
-            .submit_any(Command::Attach(part.to_vec()), Instant::now() + RECORD_TIMEOUT)
+            .submit_until(Command::Attach(part.to_vec()), Instant::now() + RECORD_TIMEOUT)
             .await
         {
             refused.extend(part.iter().map(|(group, _)| (*group, error.to_string())));
