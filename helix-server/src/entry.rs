@@ -71,7 +71,7 @@ pub enum EntryTag {
     ProducerExpiry = 5,
     /// A command of group 0 above feature level 1. The first release skips metadata commands that it can't
     /// read, but refuses a log with an unknown tag. In a partition: an entry of a mirror, or a segment.
-    LaterMetadata = 6,
+    Extended = 6,
     /// The leader allows the replicas to compact the records below an offset.
     Compactable = 7,
 }
@@ -87,7 +87,7 @@ impl EntryTag {
             3 => Self::Membership,
             4 => Self::LogStart,
             5 => Self::ProducerExpiry,
-            6 => Self::LaterMetadata,
+            6 => Self::Extended,
             7 => Self::Compactable,
             _ => return None,
         })
@@ -451,10 +451,8 @@ mod tests {
 
     #[test]
     fn tags_keep_their_numbers() {
-        use EntryTag::{
-            Compactable, Data, LaterMetadata, LogStart, Membership, Metadata, NoOp, ProducerExpiry,
-        };
-        let tags = [NoOp, Data, Metadata, Membership, LogStart, ProducerExpiry, LaterMetadata, Compactable];
+        use EntryTag::{Compactable, Data, Extended, LogStart, Membership, Metadata, NoOp, ProducerExpiry};
+        let tags = [NoOp, Data, Metadata, Membership, LogStart, ProducerExpiry, Extended, Compactable];
         assert_eq!(tags.map(EntryTag::as_u8), [0, 1, 2, 3, 4, 5, 6, 7]);
     }
 

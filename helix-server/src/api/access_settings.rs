@@ -9,9 +9,8 @@ use super::rights::Rights;
 use crate::config::classes::{Class, of_broker_setting};
 use crate::config::live::Overrides;
 use crate::controller::bans;
-use crate::controller::commands::NEEDS_ALTER;
-use crate::controller::commands::{ConfigChange, ConfigOperation, MetadataCommand};
-use crate::controller::later_commands::Command;
+use crate::controller::commands::{BaseCommand, ConfigChange, ConfigOperation};
+use crate::controller::commands::{Command, NEEDS_ALTER};
 use crate::security::acl::Operation;
 
 /// The rights of a client that may not change ACLs.
@@ -55,15 +54,15 @@ pub(super) fn guard(
 
 /// The command to submit for a change of settings or quotas, unless the client may not touch bans and it
 /// does.
-pub(super) fn guard_bans(context: &Context, command: MetadataCommand) -> Result<Command, ApiError> {
+pub(super) fn guard_bans(context: &Context, command: BaseCommand) -> Result<Command, ApiError> {
     let Some(rights) = bans::limits_addresses(&command).then(|| restricted(context)).flatten() else {
-        return Ok(Command::Earlier(command));
+        return Ok(Command::Base(command));
     };
     // The metadata learns what a node was started with only from its registration.
-    let was_started_with_ban = matches!(command, MetadataCommand::AlterConfigs(_))
+    let was_started_with_ban = matches!(command, BaseCommand::AlterConfigs(_))
         && context.broker().live_config().started().broker.bans_addresses();
     if was_started_with_ban || rights.image.touches_bans(&command) {
-        return demand_alter(&rights, NEEDS_ALTER).map(|()| Command::Earlier(command));
+        return demand_alter(&rights, NEEDS_ALTER).map(|()| Command::Base(command));
     }
     Ok(Command::UnlessBanning(command))
 }

@@ -18,8 +18,7 @@ use super::lock_outs;
 use super::long_texts;
 use super::submit_valid::submit_valid;
 use crate::broker::controller::SubmitError;
-use crate::controller::commands::{CommandOutcome, MetadataCommand};
-use crate::controller::later_commands::Command;
+use crate::controller::commands::{BaseCommand, Command, CommandOutcome};
 use crate::security::host;
 use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, QuotaTable, Rate};
 
@@ -41,7 +40,7 @@ pub(super) async fn handle(
             .quotas()
             .in_all_spellings(with_whole_names(image.quotas(), change))
             .into_iter()
-            .map(MetadataCommand::AlterQuotas);
+            .map(BaseCommand::AlterQuotas);
         spelled.map(|command| access_settings::guard_bans(context, command)).collect()
     };
     let changes = Vec::from_iter(changes.into_iter().map(|change| change.and_then(commands)));

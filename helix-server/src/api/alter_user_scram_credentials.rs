@@ -16,7 +16,7 @@ use super::errors::ApiError;
 use super::long_texts;
 use super::submit_valid::submit_valid;
 use crate::controller::access::{StoredUsers, UserChange};
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::BaseCommand;
 use crate::ops::mirror_fields::{is_tagged, tag_value};
 use crate::security::scram::{MAX_ITERATIONS, MIN_ITERATIONS, ScramCredential, ScramHash};
 use crate::security::users::IN_USERS_FILE;
@@ -39,7 +39,7 @@ pub(super) async fn handle(
     }
     let names: Vec<StrBytes> = changes.keys().cloned().collect();
     let submit = |changes: Vec<UserChange>| {
-        let commands = changes.into_iter().map(MetadataCommand::AlterUser);
+        let commands = changes.into_iter().map(BaseCommand::AlterUser);
         broker.controller().submit_all(commands, Instant::now() + CHANGE_TIMEOUT)
     };
     let outcomes = submit_valid(changes.into_values(), submit).await;

@@ -23,11 +23,10 @@ use crate::config::live::{Altered, BrokerConfigError, Overrides};
 use crate::config::tier_rules;
 use crate::config::{describe, topic};
 use crate::controller::commands::{
-    CommandOutcome, ConfigChange, ConfigOperation, ConfigSubject, ListChange, MetadataCommand,
+    BaseCommand, Command, CommandOutcome, ConfigChange, ConfigOperation, ConfigSubject, ListChange,
 };
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::{is_coordinated, own_configs};
-use crate::controller::later_commands::Command;
 use crate::ops::mirror_fields::{Tags, is_tagged, tag_value};
 
 /// Kafka's resource types.
@@ -207,7 +206,7 @@ async fn check(
     check_shape(&requested)?;
     if kind == GROUP {
         return group_configs::change(context, name, requested, replace)
-            .map(|change| Command::Earlier(MetadataCommand::AlterGroupConfigs(change)));
+            .map(|change| Command::Base(BaseCommand::AlterGroupConfigs(change)));
     }
     let subject = subject(broker, &image, kind, name)?;
     if let Subject::Topic(topic) = &subject {
@@ -223,7 +222,7 @@ async fn check(
     if let Subject::Topic(topic) = &subject {
         history_deletion::check(broker, topic, &change).await?;
     }
-    let command = MetadataCommand::AlterConfigs(change);
+    let command = BaseCommand::AlterConfigs(change);
     if let Subject::Topic(topic) = &subject
         && is_tagged(resource.tags())
         && let Some(losses) = gaps::losses(broker, resource.tags(), topic.partitions.len())?

@@ -10,7 +10,7 @@ use super::acl_codec;
 use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::controller::access::AclChange;
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::BaseCommand;
 use crate::ops::mirror_fields::is_tagged;
 use crate::security::acl::Acl;
 use crate::security::host;
@@ -30,7 +30,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
     let mut results: Vec<Result<_, ApiError>> = request.creations.iter().map(read).collect();
     let added: Vec<_> = results.iter().flatten().cloned().collect();
     if !added.is_empty() {
-        let command = MetadataCommand::AlterAcls(AclChange { removed: Vec::new(), added });
+        let command = BaseCommand::AlterAcls(AclChange { removed: Vec::new(), added });
         if let Err(error) = broker.controller().submit(command, CHANGE_TIMEOUT).await {
             let refused = ApiError::from(&error);
             results.iter_mut().filter(|one| one.is_ok()).for_each(|one| *one = Err(refused.clone()));

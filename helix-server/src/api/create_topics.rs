@@ -26,7 +26,7 @@ use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
 use crate::config::tier_rules;
 use crate::config::{describe, topic};
-use crate::controller::commands::{CommandOutcome, MetadataCommand, NewTopic};
+use crate::controller::commands::{BaseCommand, CommandOutcome, NewTopic};
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
@@ -108,9 +108,8 @@ fn partitions(topic: &NewTopic) -> usize {
 /// Applies the commands to a copy of the metadata and returns the outcomes.
 fn validate(broker: &Broker, topics: Vec<NewTopic>) -> Vec<Result<CommandOutcome, SubmitError>> {
     let image = broker.image();
-    let outcomes = topics
-        .into_iter()
-        .map(|topic| ClusterImage::clone(&image).apply(MetadataCommand::CreateTopic(topic)));
+    let outcomes =
+        topics.into_iter().map(|topic| ClusterImage::clone(&image).apply(BaseCommand::CreateTopic(topic)));
     outcomes.map(|outcome| outcome.map_err(SubmitError::Refused)).collect()
 }
 

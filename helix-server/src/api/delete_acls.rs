@@ -13,7 +13,7 @@ use super::errors::{self, ApiError};
 use super::long_texts::Listing;
 use super::response_budget::RESPONSE_TOO_LARGE;
 use crate::controller::access::AclChange;
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::BaseCommand;
 use crate::security::acl::{Acl, AclTable};
 
 /// The most memory for ACLs that a response repeats, because several filters select them. It is no part of a
@@ -62,7 +62,7 @@ pub(super) async fn handle(context: &mut Context, request: DeleteAclsRequest) ->
     }
     let removed: Vec<Acl> = selection.acls.into_iter().cloned().collect();
     if !removed.is_empty() {
-        let command = MetadataCommand::AlterAcls(AclChange { removed, added: Vec::new() });
+        let command = BaseCommand::AlterAcls(AclChange { removed, added: Vec::new() });
         if let Err(error) = broker.controller().submit(command, CHANGE_TIMEOUT).await {
             let refused = ApiError::from(&error);
             results.iter_mut().filter(|one| one.is_ok()).for_each(|one| *one = Err(refused.clone()));

@@ -15,7 +15,7 @@ use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
 use super::mutation_quota::MutationQuota;
 use super::submit_valid::submit_valid;
-use crate::controller::commands::{CommandOutcome, MetadataCommand};
+use crate::controller::commands::{BaseCommand, CommandOutcome};
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC_ID;
 
@@ -54,7 +54,7 @@ pub(super) async fn handle(context: &mut Context, request: DeleteTopicsRequest) 
     let partitions = |topic: &Uuid| image.topic(*topic).map_or(0, |topic| topic.partitions.len());
     let found: Vec<_> = found.into_iter().map(|topic| quota.admit(context, topic, partitions)).collect();
     let delete = |topics: Vec<Uuid>| {
-        let commands = topics.into_iter().map(|topic_id| MetadataCommand::DeleteTopic { topic_id });
+        let commands = topics.into_iter().map(|topic_id| BaseCommand::DeleteTopic { topic_id });
         broker.controller().submit_all(commands, deadline)
     };
     let outcomes = submit_valid(found, delete).await;

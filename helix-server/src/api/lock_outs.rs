@@ -11,7 +11,7 @@ use super::context::{Context, Services};
 use super::errors::ApiError;
 use crate::config::connection_limits::LOCKING;
 use crate::config::live::Altered;
-use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
+use crate::controller::commands::{BaseCommand, ConfigChange, ConfigOperation, ConfigSubject};
 use crate::controller::image::ClusterImage;
 use crate::ops::journal::Happening;
 use crate::security::address_limits::AddressLimits;
@@ -22,8 +22,8 @@ use crate::security::quota::{EntityName, QuotaChange, QuotaKey};
 const RESET_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Refuses a change of settings after which this node would take no connection from the client.
-pub(super) async fn check_settings(context: &Context, command: &MetadataCommand) -> Result<(), ApiError> {
-    let MetadataCommand::AlterConfigs(change) = command else { return Ok(()) };
+pub(super) async fn check_settings(context: &Context, command: &BaseCommand) -> Result<(), ApiError> {
+    let BaseCommand::AlterConfigs(change) = command else { return Ok(()) };
     let (broker, image) = (context.broker(), context.broker().image());
     let (before, live) = (broker.altered(&image), broker.live_config());
     let config = match change.subject {
@@ -92,7 +92,7 @@ pub(crate) async fn reset_limits(services: &Services) -> Result<Vec<String>, Str
 }
 
 /// One command for each subject, so that no limit of 0 is left without its overrides.
-fn stored_settings(image: &ClusterImage) -> Vec<(MetadataCommand, String)> {
+fn stored_settings(image: &ClusterImage) -> Vec<(BaseCommand, String)> {
     let removal = |node: Option<_>| {
         let stored = image.broker_configs(node).iter().filter(|(name, _)| LOCKING.contains(&name.as_str()));
         let (values, words): (BTreeMap<_, _>, Vec<_>) = stored
@@ -100,14 +100,14 @@ fn stored_settings(image: &ClusterImage) -> Vec<(MetadataCommand, String)> {
             .unzip();
         let subject = node.map_or(ConfigSubject::Brokers, ConfigSubject::Broker);
         let broker = node.map_or_else(|| "all".to_owned(), |node| node.to_string());
-        let command = MetadataCommand::AlterConfigs(ConfigChange { subject, replace: false, values });
+        let command = BaseCommand::AlterConfigs(ConfigChange { subject, replace: false, values });
         (!words.is_empty()).then(|| (command, format!("configs set --broker {broker} {}", words.join(" "))))
     };
     image.altered_brokers().map(Some).chain([None]).filter_map(removal).collect()
 }
 
 /// The default for addresses, and bans. The rates of single addresses stay.
-fn stored_quotas(image: &ClusterImage) -> Vec<(MetadataCommand, String)> {
+fn stored_quotas(image: &ClusterImage) -> Vec<(BaseCommand, String)> {
     let key = QuotaKey::Connections;
     let removals = image.quotas().iter().filter_map(|(entity, values)| {
         let rate = *values.get(&key)?;
@@ -116,10 +116,7 @@ fn stored_quotas(image: &ClusterImage) -> Vec<(MetadataCommand, String)> {
             EntityName::Named(ip) => rate.allows_no_connection().then(|| format!("--ip {ip}"))?,
         };
         let change = QuotaChange { entity: entity.clone(), values: [(key, None)].into() };
-        Some((
-            MetadataCommand::AlterQuotas(change),
-            format!("quotas set {flag} {}={}", key.name(), rate.get()),
-        ))
+        Some((BaseCommand::AlterQuotas(change), format!("quotas set {flag} {}={}", key.name(), rate.get())))
     });
     removals.collect()
 }

@@ -100,8 +100,7 @@ fn fingerprint(wal: &Wal, index: u64) -> Option<Fingerprint> {
     let limit = ReadLimit { max_bytes: 0, max_records: 1 };
     let record = wal.scan(METADATA_GROUP.to_wal(), LogIndex(index), limit).ok()?.pop()?.record;
     // Each node encodes the entries of Raft itself, so only commands have the same bytes in every release.
-    let commands =
-        [EntryTag::Metadata, EntryTag::LaterMetadata].map(|it| RecordKind::Entry { tag: it.as_u8() });
+    let commands = [EntryTag::Metadata, EntryTag::Extended].map(|it| RecordKind::Entry { tag: it.as_u8() });
     let checksum = if commands.contains(&record.kind) { record.payload.crc32() } else { 0 };
     Some(Fingerprint { index, term: record.term.0, checksum })
 }

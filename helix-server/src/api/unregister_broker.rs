@@ -10,8 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::context::Context;
 use super::errors::ApiError;
 use crate::broker::Broker;
-use crate::controller::commands::MetadataCommand;
-use crate::controller::later_commands::Command;
+use crate::controller::commands::{BaseCommand, Command};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::ops::move_report::{MOVES_TAG, NodeAction};
@@ -47,7 +46,7 @@ pub(super) fn action(request: &UnregisterBrokerRequest) -> serde_json::Result<Op
 }
 
 async fn set(broker: &Broker, node: NodeId, state: NodeState) -> Result<(), ApiError> {
-    let outcome = broker.controller().submit(MetadataCommand::SetNode { node, state }, TIMEOUT).await;
+    let outcome = broker.controller().submit(BaseCommand::SetNode { node, state }, TIMEOUT).await;
     outcome.map(drop).map_err(|error| ApiError::from(&error))
 }
 

@@ -15,9 +15,8 @@ use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::{
-    CommandError, CommandOutcome, CommandResult, METADATA_GROUP, MetadataCommand,
+    BaseCommand, Command, CommandError, CommandOutcome, CommandResult, METADATA_GROUP,
 };
-use crate::controller::later_commands::Command;
 use crate::controller::proposed::Proposed;
 use crate::env::Env;
 use crate::ids::NodeId;
@@ -98,7 +97,7 @@ impl Controller {
     /// If the command is refused, or no leader applies it within `timeout`.
     pub async fn submit(
         &self,
-        command: MetadataCommand,
+        command: BaseCommand,
         timeout: Duration,
     ) -> Result<CommandOutcome, SubmitError> {
         self.submit_until(command.into(), Instant::now() + timeout).await
@@ -134,7 +133,7 @@ impl Controller {
                     if self.is_stuck_before(index, deadline).await && needs_image {
                         return Err(SubmitError::Timeout);
                     }
-                    let (Command::Earlier(command) | Command::ByHand(command)) = &command else {
+                    let (Command::Base(command) | Command::ByHand(command)) = &command else {
                         return Ok(result?);
                     };
                     return forgive_repetition(command, result, uncertain).map_err(SubmitError::from);
@@ -243,15 +242,16 @@ impl Controller {
 }
 
 /// Turns an error into success if an earlier attempt may have applied the command and so caused the error.
-fn forgive_repetition(command: &MetadataCommand, result: CommandResult, uncertain: bool) -> CommandResult {
+fn forgive_repetition(command: &BaseCommand, result: CommandResult, uncertain: bool) -> CommandResult {
     match (command, &result) {
-        (MetadataCommand::DeleteTopic { .. }, Err(CommandError::UnknownTopic)) if uncertain => {
+        (BaseCommand::DeleteTopic { .. }, Err(CommandError::UnknownTopic)) if uncertain => {
             Ok(CommandOutcome::Done)
         }
-        (
-            MetadataCommand::CreatePartitions { total, .. },
-            Err(CommandError::NotAnIncrease { current, .. }),
-        ) if uncertain && current == total => Ok(CommandOutcome::Done),
+        (BaseCommand::CreatePartitions { total, .. }, Err(CommandError::NotAnIncrease { current, .. }))
+            if uncertain && current == total =>
+        {
+            Ok(CommandOutcome::Done)
+        }
         _ => result,
     }
 }
@@ -264,11 +264,11 @@ mod tests {
 
     #[test]
     fn only_errors_of_repeated_commands_are_forgiven() {
-        let delete = MetadataCommand::DeleteTopic { topic_id: Uuid::nil() };
+        let delete = BaseCommand::DeleteTopic { topic_id: Uuid::nil() };
         let refused = Err(CommandError::UnknownTopic);
         assert_eq!(forgive_repetition(&delete, refused.clone(), true), Ok(CommandOutcome::Done));
         assert_eq!(forgive_repetition(&delete, refused.clone(), false), refused);
-        let grow = MetadataCommand::CreatePartitions { topic_id: Uuid::nil(), total: 4, assignments: None };
+        let grow = BaseCommand::CreatePartitions { topic_id: Uuid::nil(), total: 4, assignments: None };
         let same = Err(CommandError::NotAnIncrease { current: 4, requested: 4 });
         let more = Err(CommandError::NotAnIncrease { current: 5, requested: 4 });
         assert_eq!(forgive_repetition(&grow, same, true), Ok(CommandOutcome::Done));

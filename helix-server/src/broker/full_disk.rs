@@ -7,7 +7,7 @@ use helix_raft::GroupId;
 use tokio::time::Instant;
 
 use super::Broker;
-use super::later_request::LaterRequest;
+use super::typed_request::TypedRequest;
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
 use crate::shard::mailbox::ShardMessage;
@@ -42,7 +42,7 @@ impl Broker {
     }
 
     async fn follow_log_starts(&self, leader: NodeId, groups: &[GroupId]) {
-        let request = |it| LaterRequest::LogStarts(groups.to_vec(), it);
+        let request = |it| TypedRequest::LogStarts(groups.to_vec(), it);
         let starts = self.parts.leader_requests.ask(leader, request, Instant::now() + INTERVAL).await;
         for (group, (epoch, start)) in starts.unwrap_or_default() {
             self.parts.shards.send(group, ShardMessage::LeaderLogStart(group, epoch, start));

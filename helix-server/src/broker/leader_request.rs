@@ -15,9 +15,9 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::broker::later_request::{LATER, LaterRequest};
 use crate::broker::load::{Detail, DiskLoad, LoadGauge, NodeLoad};
 use crate::broker::returns::{EncodedResponse, Returns};
+use crate::broker::typed_request::{TYPED, TypedRequest};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::health::HealthReport;
@@ -69,7 +69,7 @@ pub enum LeaderRequest {
     HighWatermarks(Vec<GroupId>),
     /// Report the logs of the node's replicas of these groups.
     Standings(Vec<GroupId>),
-    /// Report what the node holds and moves. `LaterRequest::Load` has taken its place.
+    /// Report what the node holds and moves. `TypedRequest::Load` has taken its place.
     Load(Detail),
 }
 
@@ -252,14 +252,14 @@ impl LeaderRequests {
         if !self.shared.cluster.is_connected(node) {
             return None;
         }
-        self.ask(node, |it| LaterRequest::Load(detail, it), until).await
+        self.ask(node, |it| TypedRequest::Load(detail, it), until).await
     }
 
     /// The conditions and the clock of another node; `None` if it does not respond.
     pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
-        let (mut report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
+        let (mut report, reading, store) = self.ask(node, TypedRequest::HealthWithStore, until).await?;
         if report.findings.iter().any(|it| it.is_of_log_dir()) {
-            report.impaired = Arc::new(self.ask(node, LaterRequest::Impaired, until).await?);
+            report.impaired = Arc::new(self.ask(node, TypedRequest::Impaired, until).await?);
         }
         Some((HealthReport { store, ..report }, reading))
     }
@@ -267,19 +267,19 @@ impl LeaderRequests {
     /// What another node knows of the leaderships of this one.
     pub(crate) async fn leaders_digest(&self, node: NodeId, until: Instant) -> Option<u64> {
         let disk = self.shared.cluster.own_disk();
-        self.ask(node, |it| LaterRequest::LeadersDigest(disk, it), until).await
+        self.ask(node, |it| TypedRequest::LeadersDigest(disk, it), until).await
     }
 
     /// Tells a node that the step of its clock was right. Returns whether it has responded.
     pub(crate) async fn accept_clock(&self, node: NodeId, until: Instant) -> bool {
-        self.ask(node, LaterRequest::AcceptClock, until).await.is_some()
+        self.ask(node, TypedRequest::AcceptClock, until).await.is_some()
     }
 
     /// Tells all nodes, this one included, that this process is stopping.
     pub(crate) async fn announce_stop(&self, process: helix_raft::Incarnation, until: Instant) {
         let RequestContext { cluster, node, .. } = &*self.shared;
         let disk = cluster.own_disk();
-        let tell = |node| self.ask(node, move |it| LaterRequest::Stopping(disk, process, it), until);
+        let tell = |node| self.ask(node, move |it| TypedRequest::Stopping(disk, process, it), until);
         join_all(cluster.nodes().into_iter().chain([*node]).map(tell)).await;
     }
 
@@ -343,7 +343,7 @@ impl LeaderRequests {
                 ready_for => (Turn::Stays, ready_for.ok()),
             };
         }
-        let (turn, ready_ms) = self.ask(node, LaterRequest::StopTurn, until).await.unwrap_or_default();
+        let (turn, ready_ms) = self.ask(node, TypedRequest::StopTurn, until).await.unwrap_or_default();
         (turn, ready_ms.map(Duration::from_millis))
     }
 
@@ -351,7 +351,7 @@ impl LeaderRequests {
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
         let (requests, request) = (self.clone(), request.to_vec());
         // Health requests must not wait for busy workers. Others could delay the heartbeats on this thread.
-        let is_health = Returns::request(LaterRequest::HealthWithStore).encode() == request;
+        let is_health = Returns::request(TypedRequest::HealthWithStore).encode() == request;
         let runtime = if is_health { &Handle::current() } else { &self.shared.workers };
         self.shared.env.spawn_on(runtime, async move {
             match requests.answer(&request).await {
@@ -367,45 +367,45 @@ impl LeaderRequests {
     }
 
     async fn answer(&self, request: &[u8]) -> Result<Vec<u8>, VersionedError> {
-        if let (LATER, rest) = versioned::split(request)? {
-            return Ok(self.answer_later(versioned::decode_rest(rest)?).await.into_bytes());
+        if let (TYPED, rest) = versioned::split(request)? {
+            return Ok(self.answer_typed(versioned::decode_rest(rest)?).await.into_bytes());
         }
         Ok(versioned::encode(&self.handle(versioned::decode(request)?).await))
     }
 
-    async fn answer_later(&self, request: LaterRequest) -> EncodedResponse {
+    async fn answer_typed(&self, request: TypedRequest) -> EncodedResponse {
         let RequestContext { cluster, env, leaders, shards, tier, .. } = &*self.shared;
         match request {
-            LaterRequest::Load(detail, returns) => returns.encode(&self.measure(detail).await),
-            LaterRequest::TierReports(groups, returns) => returns.encode(&tier.reports(&groups)),
-            LaterRequest::TierSample(returns) => returns.encode(&tier.sample()),
-            LaterRequest::LogStarts(groups, returns) => returns.encode(&self.log_starts(groups).await),
-            LaterRequest::Health(returns) => {
+            TypedRequest::Load(detail, returns) => returns.encode(&self.measure(detail).await),
+            TypedRequest::TierReports(groups, returns) => returns.encode(&tier.reports(&groups)),
+            TypedRequest::TierSample(returns) => returns.encode(&tier.sample()),
+            TypedRequest::LogStarts(groups, returns) => returns.encode(&self.log_starts(groups).await),
+            TypedRequest::Health(returns) => {
                 let own = cluster.health().view().own.clone();
                 returns.encode(&(own, env.clock().reading()))
             }
-            LaterRequest::AcceptClock(returns) => {
+            TypedRequest::AcceptClock(returns) => {
                 env.clock().accept_step();
                 returns.encode(&())
             }
-            LaterRequest::HealthWithStore(returns) => {
+            TypedRequest::HealthWithStore(returns) => {
                 let mut own = cluster.health().view().own.clone();
                 let store = own.store.take();
                 returns.encode(&(own, env.clock().reading(), store))
             }
-            LaterRequest::Stopping(disk, process, returns) => {
+            TypedRequest::Stopping(disk, process, returns) => {
                 shards.tell_pairs(|| PairMessage::Stopping(disk, process));
                 returns.encode(&())
             }
-            LaterRequest::StopTurn(returns) => {
+            TypedRequest::StopTurn(returns) => {
                 returns.encode(&(self.shared.ready.turn(), self.ready_ms().ok()))
             }
-            LaterRequest::LeadersDigest(disk, returns) => returns.encode(&leaders.digest_of(disk)),
-            LaterRequest::Impaired(returns) => returns.encode(&cluster.health().view().own.impaired),
-            LaterRequest::Refill(disk, groups, returns) => {
+            TypedRequest::LeadersDigest(disk, returns) => returns.encode(&leaders.digest_of(disk)),
+            TypedRequest::Impaired(returns) => returns.encode(&cluster.health().view().own.impaired),
+            TypedRequest::Refill(disk, groups, returns) => {
                 returns.encode(&self.consent_to_refills(disk, groups).await)
             }
-            LaterRequest::Download(portion, returns) => returns.encode(&tier.download_shared(portion).await),
+            TypedRequest::Download(portion, returns) => returns.encode(&tier.download_shared(portion).await),
         }
     }
 
@@ -420,7 +420,7 @@ impl LeaderRequests {
             return Vec::new();
         }
         let disk = self.shared.cluster.own_disk();
-        self.ask(leader, |it| LaterRequest::Refill(disk, groups, it), until).await.unwrap_or_default()
+        self.ask(leader, |it| TypedRequest::Refill(disk, groups, it), until).await.unwrap_or_default()
     }
 
     /// Decides which offline replicas of this disk may be copied anew. Those replicas are silent, so the
@@ -464,16 +464,16 @@ impl LeaderRequests {
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         node: NodeId,
-        request: impl FnOnce(Returns<T>) -> LaterRequest,
+        request: impl FnOnce(Returns<T>) -> TypedRequest,
         until: Instant,
     ) -> Option<T> {
-        decode_response(node, &self.call_later(node, Returns::request(request), until).await?)
+        decode_response(node, &self.call_typed(node, Returns::request(request), until).await?)
     }
 
     /// The part of [`Self::ask`] that all types of responses share.
-    async fn call_later(&self, node: NodeId, request: LaterRequest, until: Instant) -> Option<Vec<u8>> {
+    async fn call_typed(&self, node: NodeId, request: TypedRequest, until: Instant) -> Option<Vec<u8>> {
         if node == self.shared.node {
-            let response = tokio::time::timeout_at(until, self.answer_later(request)).await.ok()?;
+            let response = tokio::time::timeout_at(until, self.answer_typed(request)).await.ok()?;
             return Some(response.into_bytes());
         }
         if self.shared.cluster.is_older(node, request.since()) {

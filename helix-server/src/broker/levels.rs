@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Broker;
 use super::controller::SubmitError;
-use crate::controller::commands::{LevelChange, MetadataCommand};
+use crate::controller::commands::{BaseCommand, LevelChange};
 use crate::controller::levels;
 use crate::levels::{Levels, SupportedLevels};
 
@@ -28,7 +28,7 @@ impl Broker {
         let nodes = levels::nodes(&self.parts.founded, &image);
         levels::check(&image, &nodes, &levels, |node| cluster.supported_by(node))?;
         let voters = levels::metadata_replicas(&self.parts.founded, &image);
-        let command = MetadataCommand::SetLevels(LevelChange { levels, voters });
+        let command = BaseCommand::SetLevels(LevelChange { levels, voters });
         if only_check {
             image.as_ref().clone().apply(command)?;
         } else {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::Broker;
 use super::controller::SubmitError;
 use super::load::{Detail, Loads};
-use crate::controller::commands::{CommandOutcome, MetadataCommand};
+use crate::controller::commands::{BaseCommand, CommandOutcome};
 use crate::controller::healing::Outages;
 use crate::controller::image::ClusterImage;
 use crate::controller::levels;
@@ -37,8 +37,7 @@ impl Broker {
     ) -> Vec<Result<(), SubmitError>> {
         let mut outcomes = Vec::with_capacity(wanted.len());
         for part in wanted.chunks(PARTITIONS_PER_COMMAND) {
-            let (first, command) =
-                (outcomes.len(), MetadataCommand::Move { reason, partitions: part.to_vec() });
+            let (first, command) = (outcomes.len(), BaseCommand::Move { reason, partitions: part.to_vec() });
             let outcome = self.controller().submit_until(command.into(), deadline).await;
             outcomes.resize(first + part.len(), outcome.as_ref().map(drop).map_err(Clone::clone));
             if let Ok(CommandOutcome::Reassigned { refused }) = outcome {

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
 use crate::broker::controller::Controller;
-use crate::controller::commands::{CommandOutcome, MetadataCommand};
+use crate::controller::commands::{BaseCommand, CommandOutcome};
 use crate::controller::image::ClusterImage;
 use crate::env::{Env, Job, Task};
 
@@ -70,7 +70,7 @@ async fn hand_out(
     while let Some(Wanted { answer, may_wait }) = queue.recv().await {
         block.start = block.start.max(image.load().first_producer_id());
         if block.is_empty() && may_wait {
-            match controller.submit(MetadataCommand::AllocateProducerIds { count: BLOCK }, TIMEOUT).await {
+            match controller.submit(BaseCommand::AllocateProducerIds { count: BLOCK }, TIMEOUT).await {
                 Ok(CommandOutcome::ProducerIds { first, count }) => block = first..first + i64::from(count),
                 Ok(other) => warn!(?other, "unexpected response to a request for producer ids"),
                 Err(error) => warn!(%error, "cannot allocate producer ids; clients will retry"),

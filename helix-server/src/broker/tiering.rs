@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Broker;
-use super::later_request::LaterRequest;
 use super::returns::Returns;
+use super::typed_request::TypedRequest;
 use crate::config::tiering::{DELETE_ON_DISABLE, ENABLE, asks_for_deletion};
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
@@ -31,7 +31,7 @@ impl Broker {
     async fn ask_about_tiers<T: DeserializeOwned>(
         &self,
         timeout: Duration,
-        request: impl Fn(NodeId, Returns<T>) -> LaterRequest,
+        request: impl Fn(NodeId, Returns<T>) -> TypedRequest,
     ) -> Vec<(NodeId, T)> {
         let (image, until) = (self.image(), Instant::now() + timeout);
         let is_used = self.tier().remote.exists() || image.topics().any(|it| it.configs.contains_key(ENABLE));
@@ -44,7 +44,7 @@ impl Broker {
 
     /// The reports of the leaders, each with the first error of any replica.
     pub(crate) async fn tier_reports(&self, groups: BTreeSet<GroupId>) -> BTreeMap<GroupId, TierReport> {
-        let request = |_, it| LaterRequest::TierReports(groups.clone(), it);
+        let request = |_, it| TypedRequest::TierReports(groups.clone(), it);
         let (mut reports, mut errors) = (BTreeMap::new(), BTreeMap::new());
         for (node, all) in self.ask_about_tiers(REPORT_TIMEOUT, request).await {
             for (group, report) in all {
@@ -64,7 +64,7 @@ impl Broker {
     }
 
     pub(crate) async fn tier_warnings(&self) -> Vec<Warning> {
-        let samples = self.ask_about_tiers(REPORT_TIMEOUT, |_, it| LaterRequest::TierSample(it)).await;
+        let samples = self.ask_about_tiers(REPORT_TIMEOUT, |_, it| TypedRequest::TierSample(it)).await;
         let warning = |(node, sample): (NodeId, TierSample)| {
             Some(Warning {
                 title: format!(
@@ -104,7 +104,7 @@ impl Broker {
     pub(crate) async fn log_starts(&self, groups: &BTreeSet<GroupId>) -> LogStarts {
         let request = |node, returns| {
             let led = groups.iter().copied().filter(|it| self.leader_node(*it) == Some(node));
-            LaterRequest::LogStarts(led.collect(), returns)
+            TypedRequest::LogStarts(led.collect(), returns)
         };
         self.ask_about_tiers(OBJECT_DELETION_TIMEOUT, request)
             .await

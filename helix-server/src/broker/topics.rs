@@ -15,10 +15,9 @@ use crate::config::leader_racks::LeaderRacks;
 use crate::config::tiering::is_true;
 use crate::config::topic::ISR_SHRINK;
 use crate::controller::attachments::Attachment;
-use crate::controller::commands::{CommandError, CommandOutcome, MetadataCommand, NewTopic};
+use crate::controller::commands::{BaseCommand, Command, CommandError, CommandOutcome, NewTopic};
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, config_of};
-use crate::controller::later_commands::Command;
 use crate::ids::NodeId;
 use crate::levels::Level;
 use crate::ops::losses::{Extents, Lost, up_to, with_loss};
@@ -55,8 +54,8 @@ impl NewPartitions {
     }
 
     /// The command that adds the partitions on these replicas.
-    pub(crate) fn command(&self, assignments: Option<Vec<Vec<NodeId>>>) -> MetadataCommand {
-        MetadataCommand::CreatePartitions { topic_id: self.topic.topic_id, total: self.total, assignments }
+    pub(crate) fn command(&self, assignments: Option<Vec<Vec<NodeId>>>) -> BaseCommand {
+        BaseCommand::CreatePartitions { topic_id: self.topic.topic_id, total: self.total, assignments }
     }
 }
 
@@ -79,8 +78,8 @@ pub(crate) struct Attached {
 }
 
 /// A command that creates partitions. Those that a client has placed stay where they are.
-const fn creating(command: MetadataCommand, is_by_hand: bool) -> Command {
-    if is_by_hand { Command::ByHand(command) } else { Command::Earlier(command) }
+const fn creating(command: BaseCommand, is_by_hand: bool) -> Command {
+    if is_by_hand { Command::ByHand(command) } else { Command::Base(command) }
 }
 
 impl Broker {
@@ -131,8 +130,8 @@ impl Broker {
                 && self.default_may_grow()
                 && takes_default(&topic.name)
             {
-                true => Command::WithDefaultFactor(MetadataCommand::CreateTopic(topic)),
-                false => creating(MetadataCommand::CreateTopic(topic), unplaced.is_none()),
+                true => Command::WithDefaultFactor(BaseCommand::CreateTopic(topic)),
+                false => creating(BaseCommand::CreateTopic(topic), unplaced.is_none()),
             };
             let commands = Vec::from_iter(part.into_iter().zip(&unplaced).map(command));
             let submitted = self.controller().submit_all(commands, deadline).await;
@@ -141,9 +140,7 @@ impl Broker {
                 outcomes.push(match (unplaced, outcome) {
                     // A chosen node has begun to leave in the meantime.
                     (Some(topic), Err(SubmitError::Refused(CommandError::InvalidAssignment { .. }))) => {
-                        self.controller()
-                            .submit_until(MetadataCommand::CreateTopic(topic).into(), deadline)
-                            .await
+                        self.controller().submit_until(BaseCommand::CreateTopic(topic).into(), deadline).await
                     }
                     (_, outcome) => outcome,
                 });

@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 
 use super::refusal::Refusal;
 use crate::broker::Broker;
+use crate::controller::commands::Command;
 use crate::controller::console_sessions::{SessionChange, SessionKey};
-use crate::controller::later_commands::Command;
 use crate::security::oidc::Identity;
 
 const LEASE: Duration = Duration::from_millis(500);

@@ -1,18 +1,18 @@
 //! Finds the changes that could ban an address or lift a ban. Pure.
 
-use super::commands::{CommandError, CommandResult, ConfigOperation, ConfigSubject, MetadataCommand};
+use super::commands::{BaseCommand, CommandError, CommandResult, ConfigOperation, ConfigSubject};
 use super::image::ClusterImage;
 use crate::config::classes::{self, HAS_BANS, OF_ADDRESSES};
 use crate::security::quota::{QuotaEntity, QuotaKey, Rate};
 
 /// Whether a command changes a limit for addresses, whatever its value.
-pub(crate) fn limits_addresses(command: &MetadataCommand) -> bool {
+pub(crate) fn limits_addresses(command: &BaseCommand) -> bool {
     match command {
-        MetadataCommand::AlterConfigs(change) => {
+        BaseCommand::AlterConfigs(change) => {
             !matches!(change.subject, ConfigSubject::Topic(_))
                 && OF_ADDRESSES.iter().any(|name| change.values.contains_key(*name))
         }
-        MetadataCommand::AlterQuotas(change) => change.entity.ip.is_some(),
+        BaseCommand::AlterQuotas(change) => change.entity.ip.is_some(),
         _ => false,
     }
 }
@@ -20,14 +20,14 @@ pub(crate) fn limits_addresses(command: &MetadataCommand) -> bool {
 impl ClusterImage {
     /// Whether the command changes limits for addresses of which one is 0, before or after it. Limits
     /// override each other, so any of them may then decide who gets in.
-    pub(crate) fn touches_bans(&self, command: &MetadataCommand) -> bool {
+    pub(crate) fn touches_bans(&self, command: &BaseCommand) -> bool {
         match command {
             _ if !limits_addresses(command) => false,
-            MetadataCommand::AlterConfigs(change) => {
+            BaseCommand::AlterConfigs(change) => {
                 let bans = |(name, operation): (&String, &ConfigOperation)| matches!(operation, ConfigOperation::Set(value) if classes::is_ban(name, value));
                 self.has_banning_setting() || change.values.iter().any(bans)
             }
-            MetadataCommand::AlterQuotas(change) => {
+            BaseCommand::AlterQuotas(change) => {
                 let bans = |entity: &QuotaEntity, rate: Option<&Rate>| {
                     entity.ip.is_some() && rate.is_some_and(|it| it.allows_no_connection())
                 };
@@ -47,7 +47,7 @@ impl ClusterImage {
     }
 
     /// The node that has checked the client's rights may not have known of the newest ban.
-    pub(super) fn apply_unless_it_touches_bans(&mut self, command: MetadataCommand) -> CommandResult {
+    pub(super) fn apply_unless_it_touches_bans(&mut self, command: BaseCommand) -> CommandResult {
         if self.touches_bans(&command) {
             return Err(CommandError::TouchesBans);
         }
@@ -61,7 +61,7 @@ fn a_change_that_was_checked_before_a_ban_does_not_lift_it() {
         let values = [("max.connections.per.ip.overrides".to_owned(), operation)].into();
         let change =
             super::commands::ConfigChange { subject: ConfigSubject::Brokers, replace: false, values };
-        MetadataCommand::AlterConfigs(change)
+        BaseCommand::AlterConfigs(change)
     };
     let (mut image, removal) = (ClusterImage::empty(), change(ConfigOperation::Delete));
     assert!(image.apply_unless_it_touches_bans(removal.clone()).is_ok());

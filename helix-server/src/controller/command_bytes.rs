@@ -13,12 +13,11 @@ use super::access::{AclChange, UserChange};
 use super::arbiter::{Vote, VoteRequest};
 use super::attachments::{Attachment, Folder};
 use super::commands::{
-    BrokerRegistration, ClientListener, CommandError, CommandOutcome, ConfigChange, ConfigOperation,
-    ConfigSubject, LevelChange, ListChange, MetadataCommand, NewTopic, NodeRegistration,
+    BaseCommand, BrokerRegistration, ClientListener, Command, CommandError, CommandOutcome, ConfigChange,
+    ConfigOperation, ConfigSubject, LevelChange, ListChange, NewTopic, NodeRegistration,
 };
 use super::console_sessions::SessionChange;
 use super::group_configs::GroupConfigChange;
-use super::later_commands::Command;
 use super::moves::{Arrival, Reason, Reassignment};
 use super::node_states::NodeState;
 use super::proposed::Proposed;
@@ -54,8 +53,8 @@ fn pin(command: &Command, parts: &[&[u8]]) {
 }
 
 #[track_caller]
-fn pin_earlier(command: MetadataCommand, parts: &[&[u8]]) {
-    pin(&Command::Earlier(command), parts);
+fn pin_base(command: BaseCommand, parts: &[&[u8]]) {
+    pin(&Command::Base(command), parts);
 }
 
 /// Checks that the variants have the positions 0, 1, 2 and so on, and that there are no others.
@@ -100,7 +99,7 @@ const REGISTRATION_BYTES: &[u8] =
 
 #[test]
 fn every_command_and_result_is_pinned() {
-    assert_pinned::<MetadataCommand>(17);
+    assert_pinned::<BaseCommand>(17);
     assert_pinned::<Command>(26);
     assert_pinned::<SessionChange>(2);
     assert_pinned::<CommandOutcome>(4);
@@ -116,28 +115,25 @@ fn commands_of_the_first_level_keep_their_bytes() {
         port: 6,
         rack: Some(text('r')),
     };
-    pin_earlier(MetadataCommand::RegisterBroker(broker), &[&[1, 0, 2, 9, 3, 1, b'h', 6, 1, 1, b'r']]);
-    pin_earlier(MetadataCommand::CreateTopic(new_topic()), &[&[1, 1], &new_topic_bytes()]);
-    pin_earlier(MetadataCommand::DeleteTopic { topic_id: TOPIC_ID }, &[&[1, 2], TOPIC_ID_BYTES]);
-    let more = MetadataCommand::CreatePartitions { topic_id: TOPIC_ID, total: 3, assignments: None };
-    pin_earlier(more, &[&[1, 3], TOPIC_ID_BYTES, &[6, 0]]);
-    pin_earlier(MetadataCommand::AllocateProducerIds { count: 5 }, &[&[1, 4, 5]]);
+    pin_base(BaseCommand::RegisterBroker(broker), &[&[1, 0, 2, 9, 3, 1, b'h', 6, 1, 1, b'r']]);
+    pin_base(BaseCommand::CreateTopic(new_topic()), &[&[1, 1], &new_topic_bytes()]);
+    pin_base(BaseCommand::DeleteTopic { topic_id: TOPIC_ID }, &[&[1, 2], TOPIC_ID_BYTES]);
+    let more = BaseCommand::CreatePartitions { topic_id: TOPIC_ID, total: 3, assignments: None };
+    pin_base(more, &[&[1, 3], TOPIC_ID_BYTES, &[6, 0]]);
+    pin_base(BaseCommand::AllocateProducerIds { count: 5 }, &[&[1, 4, 5]]);
     let list = ListChange { words: vec![text('w')], inherited: text('i') };
     let values = [(text('k'), ConfigOperation::Append(list))].into();
     let change = ConfigChange { subject: ConfigSubject::Broker(NODE), replace: true, values };
-    pin_earlier(
-        MetadataCommand::AlterConfigs(change),
-        &[&[1, 5, 1, 2, 1, 1, 1, b'k', 2, 1, 1, b'w', 1, b'i']],
-    );
+    pin_base(BaseCommand::AlterConfigs(change), &[&[1, 5, 1, 2, 1, 1, 1, b'k', 2, 1, 1, b'w', 1, b'i']]);
 }
 
 #[test]
 fn commands_of_levels_2_to_4_keep_their_bytes() {
-    pin_earlier(MetadataCommand::RegisterNode(registration()), &[&[2, 2, 0, 6], REGISTRATION_BYTES]);
+    pin_base(BaseCommand::RegisterNode(registration()), &[&[2, 2, 0, 6], REGISTRATION_BYTES]);
     let levels = LevelChange { levels: [("f", Level(4))].into_iter().collect(), voters: vec![DISK] };
-    pin_earlier(MetadataCommand::SetLevels(levels), &[&[2, 2, 0, 7, 1, 1, b'f', 4, 1, 9]]);
+    pin_base(BaseCommand::SetLevels(levels), &[&[2, 2, 0, 7, 1, 1, b'f', 4, 1, 9]]);
     let user = UserChange { name: text('u'), removed: vec![ScramHash::Sha512], set: Vec::new() };
-    pin_earlier(MetadataCommand::AlterUser(user), &[&[2, 3, 0, 8, 1, b'u', 1, 1, 0]]);
+    pin_base(BaseCommand::AlterUser(user), &[&[2, 3, 0, 8, 1, b'u', 1, 1, 0]]);
     let acl = Acl {
         kind: ResourceKind::Cluster,
         pattern: PatternKind::Prefixed,
@@ -147,8 +143,8 @@ fn commands_of_levels_2_to_4_keep_their_bytes() {
         operation: Operation::Delete,
         permission: Permission::Deny,
     };
-    let acls = MetadataCommand::AlterAcls(AclChange { removed: Vec::new(), added: vec![acl] });
-    pin_earlier(acls, &[&[2, 3, 0, 9, 0, 1, 2, 1, 1, b'n', 1, b'p', 1, b'h', 4, 0]]);
+    let acls = BaseCommand::AlterAcls(AclChange { removed: Vec::new(), added: vec![acl] });
+    pin_base(acls, &[&[2, 3, 0, 9, 0, 1, 2, 1, 1, b'n', 1, b'p', 1, b'h', 4, 0]]);
     let entity = QuotaEntity {
         user: Some(EntityName::Named(text('u'))),
         client_id: Some(EntityName::Default),
@@ -156,10 +152,7 @@ fn commands_of_levels_2_to_4_keep_their_bytes() {
     };
     let quotas = QuotaChange { entity, values: [(QuotaKey::RequestTime, Rate::new(2.0))].into() };
     let rate = 2.0_f64.to_le_bytes();
-    pin_earlier(
-        MetadataCommand::AlterQuotas(quotas),
-        &[&[2, 4, 0, 10, 1, 1, 1, b'u', 1, 0, 0, 1, 2, 1], &rate],
-    );
+    pin_base(BaseCommand::AlterQuotas(quotas), &[&[2, 4, 0, 10, 1, 1, 1, b'u', 1, 0, 0, 1, 2, 1], &rate]);
 }
 
 #[test]
@@ -171,18 +164,18 @@ fn commands_of_levels_5_to_9_keep_their_bytes() {
         previous: Some(Term(3)),
         takeover: Takeover { term: Term(4), replica: DISK, forced: true },
     };
-    let takeover = MetadataCommand::TakeOver(vec![takeover]);
-    pin_earlier(takeover, &[&[2, 5, 0, 11, 1], TOPIC_ID_BYTES, &[2, 1, 9, 1, 3, 4, 9, 1]]);
+    let takeover = BaseCommand::TakeOver(vec![takeover]);
+    pin_base(takeover, &[&[2, 5, 0, 11, 1], TOPIC_ID_BYTES, &[2, 1, 9, 1, 3, 4, 9, 1]]);
     let configs = GroupConfigChange { group: text('g'), replace: true, values: [(text('k'), None)].into() };
-    pin_earlier(MetadataCommand::AlterGroupConfigs(configs), &[&[2, 8, 0, 12, 1, b'g', 1, 1, 1, b'k', 0]]);
+    pin_base(BaseCommand::AlterGroupConfigs(configs), &[&[2, 8, 0, 12, 1, b'g', 1, 1, 1, b'k', 0]]);
     let partition =
         Reassignment { topic_id: TOPIC_ID, partition: 3, replicas: Some(vec![NODE]), expected: None };
-    let moves = MetadataCommand::Move { reason: Reason::Balance, partitions: vec![partition] };
-    pin_earlier(moves, &[&[2, 9, 0, 13, 2, 1], TOPIC_ID_BYTES, &[3, 1, 1, 2, 0]]);
+    let moves = BaseCommand::Move { reason: Reason::Balance, partitions: vec![partition] };
+    pin_base(moves, &[&[2, 9, 0, 13, 2, 1], TOPIC_ID_BYTES, &[3, 1, 1, 2, 0]]);
     let arrival = Arrival { group: GROUP, number: 2, floor: Position::new(Index(3), Term(4)) };
-    pin_earlier(MetadataCommand::Moved(vec![arrival]), &[&[2, 9, 0, 14, 1, 7, 2, 3, 4]]);
-    pin_earlier(MetadataCommand::SetNode { node: NODE, state: NodeState::Gone }, &[&[2, 9, 0, 15, 2, 3]]);
-    pin_earlier(MetadataCommand::SetVoters(vec![NODE]), &[&[2, 9, 0, 16, 1, 2]]);
+    pin_base(BaseCommand::Moved(vec![arrival]), &[&[2, 9, 0, 14, 1, 7, 2, 3, 4]]);
+    pin_base(BaseCommand::SetNode { node: NODE, state: NodeState::Gone }, &[&[2, 9, 0, 15, 2, 3]]);
+    pin_base(BaseCommand::SetVoters(vec![NODE]), &[&[2, 9, 0, 16, 1, 2]]);
 }
 
 #[test]
@@ -193,10 +186,7 @@ fn commands_of_levels_10_to_16_keep_their_bytes() {
     pin(&Command::Register(registration(), declared), &[&[2, 10, 0, 1], REGISTRATION_BYTES, &declared_bytes]);
     let inherited = [(text('k'), (text('v'), NodeId(3)))].into();
     pin(&Command::Inherit(NODE, inherited), &[&[2, 10, 0, 2, 2, 1, 1, b'k', 1, b'v', 6]]);
-    pin(
-        &Command::ByHand(MetadataCommand::CreateTopic(new_topic())),
-        &[&[2, 10, 0, 3, 1], &new_topic_bytes()],
-    );
+    pin(&Command::ByHand(BaseCommand::CreateTopic(new_topic())), &[&[2, 10, 0, 3, 1], &new_topic_bytes()]);
     pin(&Command::Release(vec![TOPIC_ID]), &[&[2, 10, 0, 4, 1], TOPIC_ID_BYTES]);
     pin(&Command::SetDead(NODE, true), &[&[2, 10, 0, 5, 2, 1]]);
     pin(&Command::SetDemoted(NODE, true), &[&[2, 16, 0, 6, 2, 1]]);
@@ -221,7 +211,7 @@ fn commands_of_levels_17_to_23_keep_their_bytes() {
     let begin = Command::Session(SessionChange::Begin { key: [5; 32], identity, now_ms: 1, expires_ms: 2 });
     pin(&begin, &[&[2, 23, 0, 13, 0], &[5; 32], &[1, b'u', 1, 1, b'g', 1], &[6; 32], &[2, 4]]);
     pin(&Command::Session(SessionChange::End([5; 32])), &[&[2, 23, 0, 13, 1], &[5; 32]]);
-    pin(&Command::UnlessBanning(MetadataCommand::SetVoters(Vec::new())), &[&[2, 23, 0, 14, 16, 0]]);
+    pin(&Command::UnlessBanning(BaseCommand::SetVoters(Vec::new())), &[&[2, 23, 0, 14, 16, 0]]);
 }
 
 #[test]
@@ -236,15 +226,14 @@ fn commands_of_level_26_keep_their_bytes() {
     pin(&Command::CopyExtents(Uuid::nil(), vec![(3, extent)]), &[&[2, 26, 0, 25], &id[..17], &[1, 3, 10, 0]]);
     pin(&Command::Hold, &[&[2, 26, 0, 22]]);
     pin(&Command::GapBegan(partition, 1..2), &[&[2, 26, 0, 23], &id, &[2, 4]]);
-    pin(&Command::WithDefaultFactor(MetadataCommand::SetVoters(Vec::new())), &[&[2, 26, 0, 18, 16, 0]]);
+    pin(&Command::WithDefaultFactor(BaseCommand::SetVoters(Vec::new())), &[&[2, 26, 0, 18, 16, 0]]);
     pin(&Command::ReleaseHold, &[&[2, 26, 0, 19]]);
     let created = Command::CreateAttached(new_topic(), Vec::new()).encode();
     pin(
         &Command::CreateAfterLoss(new_topic(), Vec::new(), Vec::new()),
         &[&[2, 26, 0, 20], &created[4..], &[0]],
     );
-    let promotion =
-        Command::PromoteAfterLoss(Uuid::nil(), MetadataCommand::SetVoters(Vec::new()), Vec::new());
+    let promotion = Command::PromoteAfterLoss(Uuid::nil(), BaseCommand::SetVoters(Vec::new()), Vec::new());
     pin(&promotion, &[&[2, 26, 0, 21], &id[..17], &[16, 0, 0]]);
 }
 

@@ -5,32 +5,39 @@
 //! that all nodes get the same result.
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 
-use helix_raft::{Incarnation, ReplicaId};
+use helix_raft::{Incarnation, ReplicaId, Term};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use uuid::Uuid;
 
 use super::access::{AclChange, UserChange};
+use super::arbiter::VoteRequest;
+use super::attachments::Attachment;
+use super::console_sessions::SessionChange;
 use super::group_configs::GroupConfigChange;
 use super::moves::{Arrival, Reason, Reassignment};
 use super::node_states::NodeState;
+use super::recoveries::PartitionId;
 use super::takeovers::ProposedTakeover;
+use crate::config::agreement::{Declared, Inherited};
 use crate::config::kind::list;
-use crate::ids::NodeId;
+use crate::ids::{GroupId, NodeId};
 use crate::levels::{Level, Levels, SupportedLevels};
+use crate::ops::losses::{Extents, Lost};
 use crate::ops::recovery_plan::REFUSED_DIRECTORY_ADVICE;
 use crate::security::quota::QuotaChange;
 use crate::versioned::{self, VersionedError};
 
-/// A change of the cluster's metadata, replicated through group 0.
+/// A command in the base encoding, that of levels 1 to 9: its position in this enum.
 ///
 /// Stored logs hold these commands, and nodes of other releases read them. So a variant and its fields never
-/// change, and new commands go to `later_commands.rs`. What a command does to an image may only change with a
-/// level.
+/// change, and new commands go to `Command`, whose positions count from 0 too. What a command does to an
+/// image may only change with a level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MetadataCommand {
+pub enum BaseCommand {
     /// Register a node that has started: its identity, incarnation and addresses. If it has a new disk, that
     /// one replaces the old one in every partition for good.
     RegisterBroker(BrokerRegistration),
@@ -92,9 +99,9 @@ pub enum MetadataCommand {
 }
 
 /// The version byte of commands that name their level.
-pub(super) const WITH_LEVEL: u8 = 2;
+const WITH_LEVEL: u8 = 2;
 
-impl MetadataCommand {
+impl BaseCommand {
     /// The level of `helix.version` from which on nodes know this command.
     #[must_use]
     pub const fn level(&self) -> Level {
@@ -140,6 +147,118 @@ impl MetadataCommand {
             _ => (Level::FIRST, versioned::decode(bytes)?),
         };
         if command.level() == level { Ok(command) } else { Err(VersionedError::Contradiction) }
+    }
+}
+
+/// Any command. From level 10 on, a command is encoded by its position in this enum, so a variant and its
+/// fields never change, and new ones are appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// A command of level 9 or below, which has its own encoding.
+    Base(BaseCommand),
+    /// Register a node with its settings.
+    Register(NodeRegistration, Declared),
+    /// Store what a new node inherits.
+    Inherit(NodeId, Inherited),
+    /// Create partitions whose nodes an operator has chosen.
+    ByHand(BaseCommand),
+    /// Let the balancer move the partitions of these topics again.
+    Release(Vec<Uuid>),
+    /// A node has been down for too long, or is back.
+    SetDead(NodeId, bool),
+    /// An operator demotes a node, so that it leads no partitions, or ends the demotion.
+    SetDemoted(NodeId, bool),
+    /// A disk has the log of this group, but the metadata has lost it. No new partition may get its records.
+    SkipGroups(GroupId),
+    /// Create a topic, with the history of each partition.
+    CreateAttached(NewTopic, Vec<Attachment>),
+    /// Partitions that have lost their disks get their history, or deleted ones need it no more.
+    Attach(Vec<(GroupId, Attachment)>),
+    /// Replicas ask to continue their partitions alone.
+    Vote(Vec<VoteRequest>),
+    /// A forced recovery of the metadata may have lost votes.
+    SuspendVotes,
+    /// Two voters have confirmed the leaders of these terms.
+    ResumeVotes(Vec<(GroupId, Term)>),
+    /// A user of the console's single sign-on signs in or out.
+    Session(SessionChange),
+    /// A change of limits for addresses, by a client that may neither set nor lift a ban.
+    UnlessBanning(BaseCommand),
+    /// Replace the losses on record of these partitions.
+    SetLosses(Vec<(PartitionId, Vec<Lost>)>),
+    /// A recovery takes replicas from these partitions, which should return to these numbers.
+    KeepFactors(Vec<(PartitionId, u16)>),
+    /// An operator has chosen these numbers of replicas.
+    LimitFactors(Vec<(PartitionId, u16)>),
+    /// Create a topic that follows `default.replication.factor` when the cluster grows.
+    WithDefaultFactor(BaseCommand),
+    /// An operator ends the hold that began with a takeover of the metadata.
+    ReleaseHold,
+    /// Create a topic, with the history of each partition and the loss after it.
+    CreateAfterLoss(NewTopic, Vec<Attachment>, Vec<Lost>),
+    /// Promote this mirror with this change, although each partition may lack records.
+    PromoteAfterLoss(Uuid, BaseCommand, Vec<Lost>),
+    /// An operator has forced an election of the metadata. A takeover begins the hold by itself.
+    Hold,
+    /// The gap of this partition that ends there has begun at this offset, and not where it was planned.
+    GapBegan(PartitionId, Range<i64>),
+    /// These partitions have reached these offsets.
+    Reached(Vec<(PartitionId, i64)>),
+    /// The source of this mirror has these ends and gaps.
+    CopyExtents(Uuid, Extents),
+}
+
+impl From<BaseCommand> for Command {
+    fn from(command: BaseCommand) -> Self {
+        Self::Base(command)
+    }
+}
+
+impl Command {
+    /// The feature level that the command needs. The match has no wildcard: a command with too low a level
+    /// would stop the nodes that don't know it.
+    pub(crate) const fn level(&self) -> Level {
+        match self {
+            Self::Base(command) => command.level(),
+            Self::Register(..)
+            | Self::Inherit(..)
+            | Self::ByHand(_)
+            | Self::Release(_)
+            | Self::SetDead(..) => Level::HEALING,
+            Self::SetDemoted(..) | Self::SkipGroups(_) => Level::DEMOTIONS,
+            Self::CreateAttached(..) | Self::Attach(_) => Level::ATTACHMENTS,
+            Self::Vote(_) | Self::SuspendVotes | Self::ResumeVotes(_) => Level::ARBITRATION,
+            Self::Session(_) | Self::UnlessBanning(_) => Level::SIGN_ON,
+            Self::SetLosses(_)
+            | Self::KeepFactors(_)
+            | Self::LimitFactors(_)
+            | Self::WithDefaultFactor(_)
+            | Self::CreateAfterLoss(..)
+            | Self::PromoteAfterLoss(..)
+            | Self::Hold
+            | Self::Reached(_)
+            | Self::GapBegan(..)
+            | Self::CopyExtents(..)
+            | Self::ReleaseHold => Level::RECOVERIES,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::Base(command) => command.encode(),
+            _ => versioned::encode_as(WITH_LEVEL, &(self.level().0.to_le_bytes(), self)),
+        }
+    }
+
+    /// See [`BaseCommand::decode`].
+    pub(crate) fn decode(bytes: &[u8], newest: Level) -> Result<Self, VersionedError> {
+        match BaseCommand::decode(bytes, newest.min(Level::MOVES)) {
+            Err(VersionedError::Level(level)) if level <= newest => {
+                let (_, command): ([u8; 2], Self) = versioned::decode_rest(versioned::split(bytes)?.1)?;
+                if command.level() == level { Ok(command) } else { Err(VersionedError::Contradiction) }
+            }
+            decoded => decoded.map(Self::Base),
+        }
     }
 }
 
@@ -586,17 +705,17 @@ mod tests {
 
     #[test]
     fn commands_of_a_later_level_are_not_decoded() {
-        let raise = MetadataCommand::SetLevels(LevelChange { levels: Levels::default(), voters: vec![] });
+        let raise = BaseCommand::SetLevels(LevelChange { levels: Levels::default(), voters: vec![] });
         let mut bytes = raise.encode();
         assert_eq!(bytes[..3], [2, 2, 0]);
-        assert_eq!(MetadataCommand::decode(&bytes, Level::SECOND).unwrap(), raise);
-        let refused = MetadataCommand::decode(&bytes, Level::FIRST).unwrap_err().to_string();
+        assert_eq!(BaseCommand::decode(&bytes, Level::SECOND).unwrap(), raise);
+        let refused = BaseCommand::decode(&bytes, Level::FIRST).unwrap_err().to_string();
         assert!(refused.contains("upgrade this node"), "{refused}");
         bytes[1] = 1;
-        assert!(matches!(MetadataCommand::decode(&bytes, Level::SECOND), Err(VersionedError::Contradiction)));
-        let old = MetadataCommand::AllocateProducerIds { count: 5 };
+        assert!(matches!(BaseCommand::decode(&bytes, Level::SECOND), Err(VersionedError::Contradiction)));
+        let old = BaseCommand::AllocateProducerIds { count: 5 };
         assert_eq!(old.encode(), versioned::encode(&old), "as the first release wrote it");
-        assert_eq!(MetadataCommand::decode(&old.encode(), Level::FIRST).unwrap(), old);
+        assert_eq!(BaseCommand::decode(&old.encode(), Level::FIRST).unwrap(), old);
     }
 
     #[test]

@@ -14,8 +14,8 @@ use super::access::Access;
 use super::arbiter::{Arbiter, Vote, VoteRequest};
 use super::attachments::{Attachment, Attachments};
 use super::commands::{
-    BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange, ConfigSubject,
-    MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
+    BaseCommand, BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange,
+    ConfigSubject, MAX_TOPIC_PARTITIONS, NewTopic,
 };
 use super::console_sessions::ConsoleSessions;
 use super::deleted_topics::DeletedTopics;
@@ -434,47 +434,47 @@ impl ClusterImage {
     ///
     /// # Errors
     /// See [`CommandError`].
-    pub fn apply(&mut self, command: MetadataCommand) -> CommandResult {
+    pub fn apply(&mut self, command: BaseCommand) -> CommandResult {
         match command {
-            MetadataCommand::RegisterBroker(registration) => self.register(registration),
-            MetadataCommand::CreateTopic(topic) => self.create_topic(topic),
-            MetadataCommand::DeleteTopic { topic_id } => self.delete_topic(topic_id),
-            MetadataCommand::CreatePartitions { topic_id, total, assignments } => {
+            BaseCommand::RegisterBroker(registration) => self.register(registration),
+            BaseCommand::CreateTopic(topic) => self.create_topic(topic),
+            BaseCommand::DeleteTopic { topic_id } => self.delete_topic(topic_id),
+            BaseCommand::CreatePartitions { topic_id, total, assignments } => {
                 self.create_partitions(topic_id, total, assignments)
             }
-            MetadataCommand::AllocateProducerIds { count } => {
+            BaseCommand::AllocateProducerIds { count } => {
                 let first = self.next_producer_id;
                 self.next_producer_id += i64::from(count);
                 Ok(CommandOutcome::ProducerIds { first, count })
             }
-            MetadataCommand::AlterConfigs(change) => self.alter_configs(&change),
-            MetadataCommand::RegisterNode(registration) => self.register_node(registration),
-            MetadataCommand::SetLevels(change) => self.set_levels(change),
-            MetadataCommand::AlterUser(change) => {
+            BaseCommand::AlterConfigs(change) => self.alter_configs(&change),
+            BaseCommand::RegisterNode(registration) => self.register_node(registration),
+            BaseCommand::SetLevels(change) => self.set_levels(change),
+            BaseCommand::AlterUser(change) => {
                 self.access.alter_user(change);
                 Ok(CommandOutcome::Done)
             }
-            MetadataCommand::AlterAcls(change) => {
+            BaseCommand::AlterAcls(change) => {
                 self.access.alter_acls(&change);
                 self.enforce_ranges();
                 Ok(CommandOutcome::Done)
             }
-            MetadataCommand::AlterQuotas(change) => {
+            BaseCommand::AlterQuotas(change) => {
                 Arc::make_mut(&mut self.quotas).alter(change);
                 Ok(CommandOutcome::Done)
             }
-            MetadataCommand::AlterGroupConfigs(change) => {
+            BaseCommand::AlterGroupConfigs(change) => {
                 self.group_configs.alter(change);
                 Ok(CommandOutcome::Done)
             }
-            MetadataCommand::Move { reason, partitions } => Ok(self.reassign(reason, &partitions)),
-            MetadataCommand::Moved(arrivals) => {
+            BaseCommand::Move { reason, partitions } => Ok(self.reassign(reason, &partitions)),
+            BaseCommand::Moved(arrivals) => {
                 arrivals.into_iter().for_each(|arrival| self.arrive(arrival));
                 Ok(CommandOutcome::Done)
             }
-            MetadataCommand::SetNode { node, state } => self.set_node(node, state),
-            MetadataCommand::SetVoters(nodes) => Ok(self.set_voters(&nodes)),
-            MetadataCommand::TakeOver(proposed) => {
+            BaseCommand::SetNode { node, state } => self.set_node(node, state),
+            BaseCommand::SetVoters(nodes) => Ok(self.set_voters(&nodes)),
+            BaseCommand::TakeOver(proposed) => {
                 proposed.iter().for_each(|one| self.take_over(one));
                 Ok(CommandOutcome::Done)
             }
@@ -599,7 +599,7 @@ impl ClusterImage {
 
     pub(super) fn create_attached(&mut self, topic: NewTopic, history: Vec<Attachment>) -> CommandResult {
         let (topic_id, is_new) = (topic.topic_id, self.topic(topic.topic_id).is_none());
-        let outcome = self.apply(MetadataCommand::CreateTopic(topic))?;
+        let outcome = self.apply(BaseCommand::CreateTopic(topic))?;
         if let Some(topic) = self.topic(topic_id).filter(|_| is_new) {
             self.attach(topic.partitions.iter().map(|it| it.group).zip(history).collect());
             self.avoid_foreign_producer_ids(topic_id);
@@ -811,8 +811,8 @@ pub(super) mod tests {
     use super::*;
     use crate::controller::commands::ConfigOperation;
 
-    fn broker(node: i32, incarnation: u64) -> MetadataCommand {
-        MetadataCommand::RegisterBroker(BrokerRegistration {
+    fn broker(node: i32, incarnation: u64) -> BaseCommand {
+        BaseCommand::RegisterBroker(BrokerRegistration {
             node: NodeId(node),
             replica: ReplicaId(node as u64 * 100),
             incarnation: Incarnation(incarnation),
@@ -822,12 +822,8 @@ pub(super) mod tests {
         })
     }
 
-    pub(in crate::controller) fn topic(
-        name: &str,
-        partitions: i32,
-        replication_factor: i16,
-    ) -> MetadataCommand {
-        MetadataCommand::CreateTopic(NewTopic {
+    pub(in crate::controller) fn topic(name: &str, partitions: i32, replication_factor: i16) -> BaseCommand {
+        BaseCommand::CreateTopic(NewTopic {
             name: name.into(),
             topic_id: Uuid::new_v4(),
             partitions,
@@ -851,8 +847,8 @@ pub(super) mod tests {
         // commands.
         let mut image = cluster();
         let named = |name: &str| match topic(name, 1, 1) {
-            MetadataCommand::CreateTopic(new) => {
-                MetadataCommand::CreateTopic(NewTopic { topic_id: Uuid::from_u128(5), ..new })
+            BaseCommand::CreateTopic(new) => {
+                BaseCommand::CreateTopic(NewTopic { topic_id: Uuid::from_u128(5), ..new })
             }
             other => other,
         };
@@ -878,7 +874,7 @@ pub(super) mod tests {
         let mut image = cluster();
         image.apply(topic("a", 4, 3)).unwrap();
         let first = image.topic_named("a").unwrap().clone();
-        image.apply(MetadataCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
+        image.apply(BaseCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
         assert!(image.topic_named("a").is_none());
         image.apply(topic("a", 4, 3)).unwrap();
         let second = image.topic_named("a").unwrap();
@@ -895,17 +891,17 @@ pub(super) mod tests {
         let group = first.partitions[0].group;
         assert!(!before.was_deleted("a", 0, group), "this image does not know the group yet");
         assert!(!image.was_deleted("a", 0, group));
-        image.apply(MetadataCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
+        image.apply(BaseCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
         assert!(image.was_deleted("a", 0, group));
         image.apply(topic("a", 1, 3)).unwrap();
         assert!(image.was_deleted("a", 0, group));
         assert!(!image.was_deleted("a", 0, image.topic_named("a").unwrap().partitions[0].group));
     }
 
-    fn with_disk(node: i32, replica: u64, incarnation: u64) -> MetadataCommand {
+    fn with_disk(node: i32, replica: u64, incarnation: u64) -> BaseCommand {
         match broker(node, incarnation) {
-            MetadataCommand::RegisterBroker(known) => {
-                MetadataCommand::RegisterBroker(BrokerRegistration { replica: ReplicaId(replica), ..known })
+            BaseCommand::RegisterBroker(known) => {
+                BaseCommand::RegisterBroker(BrokerRegistration { replica: ReplicaId(replica), ..known })
             }
             other => other,
         }
@@ -945,20 +941,20 @@ pub(super) mod tests {
         ));
         assert!(matches!(image.apply(broker(1, 0)), Err(CommandError::StaleIncarnation { .. })));
         let topic_id = image.topic_named("a").unwrap().topic_id;
-        let shrink = MetadataCommand::CreatePartitions { topic_id, total: 1, assignments: None };
+        let shrink = BaseCommand::CreatePartitions { topic_id, total: 1, assignments: None };
         assert!(matches!(image.apply(shrink), Err(CommandError::NotAnIncrease { .. })));
-        let too_many = MetadataCommand::CreatePartitions { topic_id, total: i32::MAX, assignments: None };
+        let too_many = BaseCommand::CreatePartitions { topic_id, total: i32::MAX, assignments: None };
         assert!(matches!(image.apply(too_many), Err(CommandError::TooManyPartitions { .. })));
         assert_eq!(image, before);
     }
 
-    fn alter(subject: ConfigSubject, replace: bool, values: &[(&str, Option<&str>)]) -> MetadataCommand {
+    fn alter(subject: ConfigSubject, replace: bool, values: &[(&str, Option<&str>)]) -> BaseCommand {
         let operation = |value: &Option<&str>| match value {
             Some(value) => ConfigOperation::Set((*value).to_owned()),
             None => ConfigOperation::Delete,
         };
         let values = values.iter().map(|(name, value)| ((*name).to_owned(), operation(value)));
-        MetadataCommand::AlterConfigs(ConfigChange { subject, replace, values: values.collect() })
+        BaseCommand::AlterConfigs(ConfigChange { subject, replace, values: values.collect() })
     }
 
     #[test]
@@ -1011,7 +1007,7 @@ pub(super) mod tests {
     fn a_forced_recovery_repeats_no_producer_id() {
         let allocate = |image: &mut ClusterImage, term| {
             image.note_term(term);
-            match image.apply(MetadataCommand::AllocateProducerIds { count: 1000 }) {
+            match image.apply(BaseCommand::AllocateProducerIds { count: 1000 }) {
                 Ok(CommandOutcome::ProducerIds { first, .. }) => first,
                 other => panic!("{other:?}"),
             }

@@ -155,7 +155,7 @@ mod tests {
     use helix_raft::Incarnation;
 
     use super::*;
-    use crate::controller::commands::{LevelChange, MetadataCommand};
+    use crate::controller::commands::{BaseCommand, LevelChange};
     use crate::durable::founded::FoundingMember;
     use crate::ids::ClusterId;
     use crate::levels::HELIX_VERSION;
@@ -173,7 +173,7 @@ mod tests {
                 port: 1,
                 rack: None,
             };
-            image.apply(MetadataCommand::RegisterBroker(broker)).unwrap();
+            image.apply(BaseCommand::RegisterBroker(broker)).unwrap();
         }
         image
     }
@@ -234,7 +234,7 @@ mod tests {
     fn a_cluster_with_a_level_needs_all_its_nodes() {
         let mut image = image(&[1, 1]);
         let change = LevelChange { levels: level(2), voters: vec![ReplicaId(1), ReplicaId(2)] };
-        image.apply(MetadataCommand::SetLevels(change)).unwrap();
+        image.apply(BaseCommand::SetLevels(change)).unwrap();
         let refused = admit(&image, &NODES[..2], &level(24), up(&[Some(26), None])).unwrap_err().to_string();
         assert!(refused.contains("node 2 is down"), "{refused}");
     }
@@ -251,7 +251,7 @@ mod tests {
         let mut image = image(&[1, 1]);
         assert_eq!(metadata_replicas(&founded, &image), [1, 2].map(ReplicaId), "the current disks");
         let change = LevelChange { levels: level(2), voters: vec![ReplicaId(1)] };
-        image.apply(MetadataCommand::SetLevels(change)).unwrap();
+        image.apply(BaseCommand::SetLevels(change)).unwrap();
         assert_eq!(metadata_replicas(&founded, &image), [ReplicaId(1)]);
     }
 }

@@ -6,9 +6,8 @@ use arc_swap::ArcSwap;
 use helix_raft::{Index, planted};
 use tracing::warn;
 
-use super::commands::{CommandError, CommandResult, MetadataCommand};
+use super::commands::{BaseCommand, Command, CommandError, CommandResult};
 use super::image::ClusterImage;
-use super::later_commands::Command;
 use crate::levels::SupportedLevels;
 use crate::versioned::VersionedError;
 use crate::watch;
@@ -79,7 +78,7 @@ impl MetadataMachine {
             // No release encodes such a command.
             Err(damage) => return Err(CommandError::Undecodable { reason: damage.to_string() }),
         };
-        let raises = matches!(command, Command::Earlier(MetadataCommand::SetLevels(_)));
+        let raises = matches!(command, Command::Base(BaseCommand::SetLevels(_)));
         if command.level() > in_force && !raises { Err(above(command.level())) } else { Ok(command) }
     }
 
@@ -101,7 +100,7 @@ impl MetadataMachine {
             }
             decoded => decoded?,
         };
-        let result = if matches!(command, Command::Earlier(MetadataCommand::SetLevels(_))) {
+        let result = if matches!(command, Command::Base(BaseCommand::SetLevels(_))) {
             let mut raised = self.image.clone();
             let result = command.apply_to(&mut raised);
             self.replace(raised)?;
@@ -149,7 +148,7 @@ mod tests {
 
     fn raise() -> Vec<u8> {
         let levels: Levels = [(HELIX_VERSION, Level::SECOND)].into_iter().collect();
-        MetadataCommand::SetLevels(LevelChange { levels, voters: vec![] }).encode()
+        BaseCommand::SetLevels(LevelChange { levels, voters: vec![] }).encode()
     }
 
     #[test]
@@ -169,7 +168,7 @@ mod tests {
     #[test]
     fn a_command_above_the_level_in_force_is_refused_before_it_is_appended() {
         let mut leader = machine(Level::SECOND);
-        let reserve = MetadataCommand::AllocateProducerIds { count: 5 }.encode();
+        let reserve = BaseCommand::AllocateProducerIds { count: 5 }.encode();
         let mut later = raise();
         later[1] = 3;
         assert!(leader.admit(&reserve).is_ok());

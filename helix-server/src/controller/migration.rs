@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use super::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
+use super::commands::{BaseCommand, ConfigChange, ConfigOperation, ConfigSubject};
 use super::image::{ClusterImage, TopicImage};
 use super::{internal_topics, levels};
 use crate::config::topic::TopicConfig;
@@ -43,9 +43,9 @@ pub(crate) fn topics_at_risk<'a>(image: &'a ClusterImage, broker: &BrokerConfig)
 }
 
 /// The command that keeps all records of a compacted topic, until the operator undoes it.
-pub(crate) fn postpone_compaction(topic: &TopicImage) -> MetadataCommand {
+pub(crate) fn postpone_compaction(topic: &TopicImage) -> BaseCommand {
     let forever = ConfigOperation::Set(i64::MAX.to_string());
-    MetadataCommand::AlterConfigs(ConfigChange {
+    BaseCommand::AlterConfigs(ConfigChange {
         subject: ConfigSubject::Topic(topic.topic_id),
         replace: false,
         values: [(COMPACTION_LAG.to_owned(), forever)].into(),
@@ -127,7 +127,7 @@ mod tests {
 
     fn raise(image: &mut ClusterImage, level: u16) {
         let levels = [(HELIX_VERSION, Level(level))].into_iter().collect();
-        image.apply(MetadataCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
+        image.apply(BaseCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
     }
 
     fn acl(permission: Permission, host: &str) -> Acl {
@@ -151,7 +151,7 @@ mod tests {
             acl(Permission::Deny, "192.0.2.7"),
             acl(Permission::Allow, "198.51.100.0/24"),
         ];
-        image.apply(MetadataCommand::AlterAcls(AclChange { removed: Vec::new(), added })).unwrap();
+        image.apply(BaseCommand::AlterAcls(AclChange { removed: Vec::new(), added })).unwrap();
         let text = |image: &ClusterImage| refusal(image, &BrokerConfig::default(), Level(24));
         let ending = r#"then take effect: "User:shop" from 192.0.2.0/24 on "orders"."#;
         assert!(text(&image).ends_with(ending), "{}", text(&image));

@@ -3,6 +3,7 @@
 //! `balance` and `voters` decide what changes when nodes join or leave.
 
 pub mod access;
+mod apply;
 pub(crate) mod arbiter;
 pub(crate) mod attachments;
 pub(crate) mod balance;
@@ -19,7 +20,6 @@ pub(crate) mod hosted;
 pub mod image;
 pub(crate) mod intents;
 pub(crate) mod internal_topics;
-pub(crate) mod later_commands;
 pub(crate) mod levels;
 pub mod machine;
 pub(crate) mod migration;

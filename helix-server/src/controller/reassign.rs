@@ -206,7 +206,7 @@ fn is_on(places: &[ReplicaAssignment], node: NodeId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::commands::MetadataCommand;
+    use crate::controller::commands::BaseCommand;
     use crate::controller::image::tests::topic;
     use crate::controller::registration::tests::node;
     use crate::levels::Level;
@@ -219,7 +219,7 @@ mod tests {
         }
         let nodes = |image: &ClusterImage| image.topic_named("a").unwrap().partitions[0].target_nodes();
         let (topic_id, from) = (image.topic_named("a").unwrap().topic_id, nodes(&image)[0]);
-        let (to, set) = (NodeId(3 - from.get()), |node, state| MetadataCommand::SetNode { node, state });
+        let (to, set) = (NodeId(3 - from.get()), |node, state| BaseCommand::SetNode { node, state });
         image.apply(set(from, NodeState::Draining)).unwrap();
         assert!(matches!(image.apply(set(to, NodeState::Draining)), Err(CommandError::NodeNeeded { .. })));
         let away = Reassignment { topic_id, partition: 0, replicas: Some(vec![to]), expected: None };

@@ -7,7 +7,7 @@ use helix_raft::{GroupId, planted};
 use uuid::Uuid;
 
 use super::attachments::Attachment;
-use super::commands::{CommandResult, MetadataCommand, NewTopic};
+use super::commands::{BaseCommand, CommandResult, NewTopic};
 use super::image::{ClusterImage, TopicImage};
 use super::internal_topics::is_coordinated;
 use super::recoveries::{PartitionId, Recoveries};
@@ -57,7 +57,7 @@ impl ClusterImage {
     pub(super) fn promote_after_loss(
         &mut self,
         topic_id: Uuid,
-        change: MetadataCommand,
+        change: BaseCommand,
         losses: &[Lost],
     ) -> CommandResult {
         let is_mirror = |image: &Self| image.topic(topic_id).is_some_and(|it| it.is_mirror());
@@ -136,7 +136,7 @@ impl ClusterImage {
         self.set_losses(vec![(partition, losses)]);
     }
 
-    pub(super) fn apply_with_default_factor(&mut self, command: MetadataCommand) -> CommandResult {
+    pub(super) fn apply_with_default_factor(&mut self, command: BaseCommand) -> CommandResult {
         let (first, outcome) = (self.next_group, self.apply(command));
         self.recoveries.follow_default(first..self.next_group);
         outcome
@@ -164,7 +164,7 @@ mod tests {
     fn cluster(level: Level) -> ClusterImage {
         let (mut image, levels) = (ClusterImage::empty(), [(HELIX_VERSION, level)].into_iter().collect());
         image.apply(node(1, 100, 1, Level::NEWEST)).unwrap();
-        image.apply(MetadataCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
+        image.apply(BaseCommand::SetLevels(LevelChange { levels, voters: Vec::new() })).unwrap();
         image
     }
 
@@ -184,9 +184,9 @@ mod tests {
         image.keep_factors(&[((b, 0), 5), ((b, 0), 2)]);
         let by_hand =
             Reassignment { topic_id: a, partition: 1, replicas: Some(vec![NodeId(1)]), expected: None };
-        image.apply(MetadataCommand::Move { reason: Reason::Operator, partitions: vec![by_hand] }).unwrap();
+        image.apply(BaseCommand::Move { reason: Reason::Operator, partitions: vec![by_hand] }).unwrap();
         for (topic_id, total) in [(a, 4), (b, 2)] {
-            image.apply(MetadataCommand::CreatePartitions { topic_id, total, assignments: None }).unwrap();
+            image.apply(BaseCommand::CreatePartitions { topic_id, total, assignments: None }).unwrap();
         }
         assert_eq!(factors(&image, "a"), [Some(3), Some(1), Some(3), Some(3)]);
         assert_eq!(factors(&image, "b"), [Some(5); 2]);
@@ -195,17 +195,17 @@ mod tests {
         image.limit_factors(&[((b, 0), 2), ((b, 1), 7)]);
         assert_eq!(factors(&image, "b"), [Some(2), Some(5)]);
         for topic_id in [a, b] {
-            image.apply(MetadataCommand::DeleteTopic { topic_id }).unwrap();
+            image.apply(BaseCommand::DeleteTopic { topic_id }).unwrap();
         }
         assert!(!image.recoveries().has_factors());
     }
 
-    fn configure(topic_id: Uuid, values: &[(&str, Option<&str>)]) -> MetadataCommand {
+    fn configure(topic_id: Uuid, values: &[(&str, Option<&str>)]) -> BaseCommand {
         let operation = |value: Option<&str>| {
             value.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()))
         };
         let values = values.iter().map(|(name, value)| ((*name).to_owned(), operation(*value))).collect();
-        MetadataCommand::AlterConfigs(ConfigChange {
+        BaseCommand::AlterConfigs(ConfigChange {
             subject: ConfigSubject::Topic(topic_id),
             replace: false,
             values,

@@ -205,21 +205,16 @@ pub(crate) fn not_supported(feature: &str, level: Level, node: NodeId) -> Comman
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::controller::commands::MetadataCommand;
+    use crate::controller::commands::BaseCommand;
 
-    pub(in crate::controller) fn node(
-        node: i32,
-        disk: u64,
-        incarnation: u64,
-        newest: Level,
-    ) -> MetadataCommand {
+    pub(in crate::controller) fn node(node: i32, disk: u64, incarnation: u64, newest: Level) -> BaseCommand {
         let listener = ClientListener {
             name: "PLAINTEXT".into(),
             protocol: "PLAINTEXT".into(),
             host: format!("h{disk}"),
             port: 9092,
         };
-        MetadataCommand::RegisterNode(NodeRegistration {
+        BaseCommand::RegisterNode(NodeRegistration {
             node: NodeId(node),
             disk: ReplicaId(disk),
             incarnation: Incarnation(incarnation),
@@ -232,10 +227,10 @@ pub(super) mod tests {
         })
     }
 
-    fn raise_to(level: u16, voters: &[u64]) -> MetadataCommand {
+    fn raise_to(level: u16, voters: &[u64]) -> BaseCommand {
         let levels = [(HELIX_VERSION, Level(level))].into_iter().collect();
         let voters = voters.iter().copied().map(ReplicaId).collect();
-        MetadataCommand::SetLevels(LevelChange { levels, voters })
+        BaseCommand::SetLevels(LevelChange { levels, voters })
     }
 
     /// Three nodes at level 2, with a topic.
@@ -285,8 +280,8 @@ pub(super) mod tests {
         let mut image = cluster();
         image.apply(node(3, 300, 7, Level::SECOND)).unwrap();
         image.apply(node(3, 300, 7, Level::SECOND)).expect("the same process, again");
-        let MetadataCommand::RegisterNode(copy) = node(3, 300, 7, Level::SECOND) else { unreachable!() };
-        let refused = image.apply(MetadataCommand::RegisterNode(NodeRegistration { process: 99, ..copy }));
+        let BaseCommand::RegisterNode(copy) = node(3, 300, 7, Level::SECOND) else { unreachable!() };
+        let refused = image.apply(BaseCommand::RegisterNode(NodeRegistration { process: 99, ..copy }));
         assert!(matches!(refused, Err(CommandError::RestoredCopy { .. })), "{refused:?}");
     }
 

@@ -6,11 +6,11 @@ use helix_raft::{GroupId, Position, ReplicaId};
 use uuid::Uuid;
 
 use super::commands::{
-    ConfigChange, ConfigOperation, ConfigSubject, LevelChange, MetadataCommand, NewTopic, NodeRegistration,
+    BaseCommand, Command, ConfigChange, ConfigOperation, ConfigSubject, LevelChange, NewTopic,
+    NodeRegistration,
 };
 use super::healing::{self, Restraint};
 use super::image::ClusterImage;
-use super::later_commands::Command;
 use super::moves::{Arrival, Reason, Reassignment};
 use super::node_states::NodeState;
 use super::registration::tests::node;
@@ -28,7 +28,7 @@ fn ids(nodes: &[i32]) -> Vec<NodeId> {
 }
 
 fn register(id: i32, disk: u64, rack: char, guards: &[&str]) -> Command {
-    let MetadataCommand::RegisterNode(plain) = node(id, disk, 1, Level::NEWEST) else { unreachable!() };
+    let BaseCommand::RegisterNode(plain) = node(id, disk, 1, Level::NEWEST) else { unreachable!() };
     let declared =
         Declared { guards: guards.iter().map(ToString::to_string).collect(), ..Declared::default() };
     Command::Register(NodeRegistration { rack: Some(rack.into()), ..plain }, declared)
@@ -45,7 +45,7 @@ impl Cluster {
             .for_each(|(id, rack)| _ = register(id, id as u64, rack, &[]).apply_to(&mut image).unwrap());
         let (levels, voters) =
             ([(HELIX_VERSION, Level::HEALING)].into_iter().collect(), [1, 2, 3].map(ReplicaId).into());
-        image.apply(MetadataCommand::SetLevels(LevelChange { levels, voters })).unwrap();
+        image.apply(BaseCommand::SetLevels(LevelChange { levels, voters })).unwrap();
         let assignments = Some(partitions.iter().map(|nodes| ids(nodes)).collect());
         let topic = NewTopic {
             name: "t".into(),
@@ -55,7 +55,7 @@ impl Cluster {
             assignments,
             configs: [].into(),
         };
-        image.apply(MetadataCommand::CreateTopic(topic)).unwrap();
+        image.apply(BaseCommand::CreateTopic(topic)).unwrap();
         Self(image)
     }
 
@@ -67,14 +67,14 @@ impl Cluster {
     }
 
     fn set(&mut self, node: i32, state: NodeState) -> &mut Self {
-        self.apply(&Command::Earlier(MetadataCommand::SetNode { node: NodeId(node), state }))
+        self.apply(&Command::Base(BaseCommand::SetNode { node: NodeId(node), state }))
     }
 
     /// No nodes cancel.
     fn aim(&mut self, partition: u32, reason: Reason, nodes: &[i32]) -> &mut Self {
         let replicas = Some(ids(nodes)).filter(|nodes| !nodes.is_empty());
         let partitions = vec![Reassignment { topic_id: TOPIC, partition, replicas, expected: None }];
-        self.apply(&Command::Earlier(MetadataCommand::Move { reason, partitions }))
+        self.apply(&Command::Base(BaseCommand::Move { reason, partitions }))
     }
 
     fn arrive(&mut self) -> &mut Self {
@@ -83,7 +83,7 @@ impl Cluster {
             number: self.0.moves().of(GROUP).unwrap().number,
             floor: Position::default(),
         };
-        self.apply(&Command::Earlier(MetadataCommand::Moved(vec![arrival])))
+        self.apply(&Command::Base(BaseCommand::Moved(vec![arrival])))
     }
 
     fn target(&self) -> Vec<NodeId> {
@@ -146,13 +146,10 @@ fn voters_spread_over_racks_and_keep_a_live_majority() {
     assert_eq!(four.voters(&[2]), None);
     assert_eq!(four.apply(&Command::SetDead(NodeId(2), true)).voters(&[2]), Some(ids(&[1, 4, 3])));
     let mut five = Cluster::new("aaaaa", &[&[1]]);
-    five.apply(&Command::Earlier(MetadataCommand::SetVoters(ids(&[1, 2, 3, 4, 5]))))
-        .set(3, NodeState::Draining);
+    five.apply(&Command::Base(BaseCommand::SetVoters(ids(&[1, 2, 3, 4, 5])))).set(3, NodeState::Draining);
     assert_eq!((five.voters(&[4, 5]), five.voters(&[5])), (None, Some(ids(&[1, 2, 4, 5]))));
     let mut racks = Cluster::new("abcac", &[&[1]]);
-    racks
-        .apply(&Command::Earlier(MetadataCommand::SetVoters(ids(&[1, 2, 3, 4, 5]))))
-        .set(3, NodeState::Draining);
+    racks.apply(&Command::Base(BaseCommand::SetVoters(ids(&[1, 2, 3, 4, 5])))).set(3, NodeState::Draining);
     assert_eq!(racks.voters(&[]), Some(ids(&[1, 2, 5])));
 }
 
@@ -204,7 +201,7 @@ fn a_new_disk_needs_the_guards_that_all_nodes_have() {
 fn an_inherited_value_outlasts_an_altered_one() {
     let alter = |how| {
         let (subject, values) = (ConfigSubject::Broker(NodeId(1)), [("x".to_owned(), how)].into());
-        Command::Earlier(MetadataCommand::AlterConfigs(ConfigChange { subject, replace: false, values }))
+        Command::Base(BaseCommand::AlterConfigs(ConfigChange { subject, replace: false, values }))
     };
     let inherit = Command::Inherit(NodeId(1), [("x".to_owned(), ("1".to_owned(), NodeId(2)))].into());
     let count =

@@ -365,9 +365,7 @@ mod tests {
 
     use super::*;
     use crate::controller::access::{AclChange, UserChange};
-    use crate::controller::commands::{
-        ConfigChange, ConfigOperation, LevelChange, MetadataCommand, NewTopic,
-    };
+    use crate::controller::commands::{BaseCommand, ConfigChange, ConfigOperation, LevelChange, NewTopic};
     use crate::controller::group_configs::GroupConfigChange;
     use crate::controller::moves::Reason;
     use crate::ids::Incarnation;
@@ -400,11 +398,11 @@ mod tests {
             values: [("message.max.bytes".to_owned(), ConfigOperation::Set("5".to_owned()))].into(),
         };
         for command in [
-            MetadataCommand::RegisterBroker(node(1)),
-            MetadataCommand::RegisterBroker(node(2)),
-            MetadataCommand::CreateTopic(topic),
-            MetadataCommand::AllocateProducerIds { count: 1000 },
-            MetadataCommand::AlterConfigs(configs),
+            BaseCommand::RegisterBroker(node(1)),
+            BaseCommand::RegisterBroker(node(2)),
+            BaseCommand::CreateTopic(topic),
+            BaseCommand::AllocateProducerIds { count: 1000 },
+            BaseCommand::AlterConfigs(configs),
         ] {
             image.apply(command).unwrap();
         }
@@ -415,7 +413,7 @@ mod tests {
         let mut image = image();
         let levels = [(HELIX_VERSION, level)].into_iter().collect();
         let change = LevelChange { levels, voters: vec![ReplicaId(100), ReplicaId(200)] };
-        image.apply(MetadataCommand::SetLevels(change)).unwrap();
+        image.apply(BaseCommand::SetLevels(change)).unwrap();
         image
     }
 
@@ -423,7 +421,7 @@ mod tests {
         let mut image = raised(Level::THIRD);
         let credential = ScramCredential::of_password(ScramHash::Sha512, "p", vec![1; 24], 4096);
         let change = UserChange { name: "alice".into(), removed: vec![], set: vec![credential] };
-        image.apply(MetadataCommand::AlterUser(change)).unwrap();
+        image.apply(BaseCommand::AlterUser(change)).unwrap();
         let acl = Acl {
             kind: ResourceKind::Topic,
             pattern: PatternKind::Prefixed,
@@ -433,7 +431,7 @@ mod tests {
             operation: Operation::Read,
             permission: Permission::Allow,
         };
-        image.apply(MetadataCommand::AlterAcls(AclChange { removed: vec![], added: vec![acl] })).unwrap();
+        image.apply(BaseCommand::AlterAcls(AclChange { removed: vec![], added: vec![acl] })).unwrap();
         image
     }
 
@@ -441,7 +439,7 @@ mod tests {
         let mut image = raised(Level::FOURTH);
         let entity = QuotaEntity { user: Some(EntityName::Named("alice".into())), ..QuotaEntity::default() };
         let values = [(QuotaKey::RequestTime, Rate::new(12.5))].into();
-        image.apply(MetadataCommand::AlterQuotas(QuotaChange { entity, values })).unwrap();
+        image.apply(BaseCommand::AlterQuotas(QuotaChange { entity, values })).unwrap();
         image
     }
 

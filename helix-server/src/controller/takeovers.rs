@@ -74,7 +74,7 @@ mod tests {
     use helix_raft::{Index, Position};
 
     use super::*;
-    use crate::controller::commands::MetadataCommand;
+    use crate::controller::commands::BaseCommand;
     use crate::controller::image::ClusterImage;
     use crate::controller::image::tests::topic;
     use crate::controller::moves::{Arrival, Reason};
@@ -106,14 +106,14 @@ mod tests {
         let before = image.clone();
         let takeover = Takeover { replica: ReplicaId(200), ..first.takeover };
         let second = ProposedTakeover { takeover, ..first.clone() };
-        image.apply(MetadataCommand::TakeOver(vec![first.clone(), second])).unwrap();
+        image.apply(BaseCommand::TakeOver(vec![first.clone(), second])).unwrap();
         assert_eq!(image.takeovers().of(group), Some(first.takeover));
         assert_eq!(
             (image.takeovers().since(before.takeovers()), image.takeovers().since(image.takeovers())),
             (vec![group], vec![])
         );
-        image.apply(MetadataCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
-        image.apply(MetadataCommand::TakeOver(vec![first])).unwrap();
+        image.apply(BaseCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
+        image.apply(BaseCommand::TakeOver(vec![first])).unwrap();
         assert_eq!(image.takeovers().of(group), None);
     }
 
@@ -121,7 +121,7 @@ mod tests {
     fn a_takeover_is_ignored_if_a_disk_has_changed_since() {
         let (mut image, group, late) = proposed();
         image.apply(node(2, 201, 1, Level::TAKEOVERS)).unwrap();
-        image.apply(MetadataCommand::TakeOver(vec![late])).unwrap();
+        image.apply(BaseCommand::TakeOver(vec![late])).unwrap();
         assert_eq!(image.takeovers().of(group), None);
     }
 
@@ -129,7 +129,7 @@ mod tests {
     fn a_takeover_is_over_once_a_later_leader_has_ended_a_move() {
         let (mut image, group, first) = proposed();
         let replicas = image.topic_named("a").unwrap().partitions[0].replicas.clone();
-        image.apply(MetadataCommand::TakeOver(vec![first.clone()])).unwrap();
+        image.apply(BaseCommand::TakeOver(vec![first.clone()])).unwrap();
         image.moves.begin(group, (first.topic_id, 0), &replicas, Reason::Operator);
         let number = image.moves().of(group).unwrap().number;
         for (term, replica) in [(Term(1), first.takeover.replica), (first.takeover.term, NOBODY)] {

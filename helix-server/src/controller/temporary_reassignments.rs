@@ -6,7 +6,7 @@ use std::sync::Arc;
 use helix_raft::GroupId;
 use uuid::Uuid;
 
-use super::commands::{CommandResult, MetadataCommand};
+use super::commands::{BaseCommand, CommandResult};
 use super::image::{ClusterImage, PartitionImage};
 use super::intents::TemporaryReassignment;
 use super::moves::{Move, Reason, Reassignment};
@@ -19,7 +19,7 @@ impl ClusterImage {
         self.levels.helix() >= Level::HEALING
     }
 
-    pub(super) fn apply_by_hand(&mut self, command: MetadataCommand) -> CommandResult {
+    pub(super) fn apply_by_hand(&mut self, command: BaseCommand) -> CommandResult {
         let (first, outcome) = (self.next_group, self.apply(command));
         (first..self.next_group).for_each(|group| self.intents.set_by_hand(GroupId(group), true));
         outcome

@@ -38,7 +38,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
+    use crate::controller::commands::{BaseCommand, BrokerRegistration, NewTopic};
     use crate::ids::NodeId;
 
     #[test]
@@ -52,7 +52,7 @@ mod tests {
             port: 9092,
             rack: None,
         };
-        image.apply(MetadataCommand::RegisterBroker(node)).unwrap();
+        image.apply(BaseCommand::RegisterBroker(node)).unwrap();
         let topics = [("compact,delete", "1000"), ("compact,delete", "-1"), ("compact", "1000")];
         let groups = topics.map(|(policy, bytes)| {
             let (name, configs) = (
@@ -67,7 +67,7 @@ mod tests {
                 assignments: None,
                 configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             };
-            image.apply(MetadataCommand::CreateTopic(topic)).unwrap();
+            image.apply(BaseCommand::CreateTopic(topic)).unwrap();
             image.topic_named(&name).unwrap().partitions[0].group
         });
         let unread = everything(&image, &BrokerConfig::default(), groups.into());

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::broker::Broker;
-use crate::controller::later_commands::Command;
+use crate::controller::commands::Command;
 use crate::shard::mailbox::PairMessage;
 
 const PARTITIONS_PER_COMMAND: usize = 1000;

@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::leaders::LeaderInfo;
-    use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
+    use crate::controller::commands::{BaseCommand, BrokerRegistration, NewTopic};
     use crate::controller::image::ClusterImage;
     use crate::ids::NodeId;
 
@@ -114,7 +114,7 @@ mod tests {
                 port: 9092,
                 rack: None,
             };
-            image.apply(MetadataCommand::RegisterBroker(registration)).unwrap();
+            image.apply(BaseCommand::RegisterBroker(registration)).unwrap();
         }
         let topic = NewTopic {
             name: "topic".to_owned(),
@@ -124,7 +124,7 @@ mod tests {
             assignments: None,
             configs: BTreeMap::new(),
         };
-        image.apply(MetadataCommand::CreateTopic(topic)).unwrap();
+        image.apply(BaseCommand::CreateTopic(topic)).unwrap();
         image
     }
 

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::engine::Engine;
 use super::parts::{NodeError, Parts};
 use super::raise_levels::SUBMIT_TIMEOUT;
-use crate::controller::commands::{CommandError, LevelChange, METADATA_GROUP, MetadataCommand};
+use crate::controller::commands::{BaseCommand, CommandError, LevelChange, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
 use crate::controller::migration::COMPACTION_LAG;
 use crate::controller::{levels, migration};
@@ -127,7 +127,7 @@ impl ClosedStart<'_> {
         let mut voters = levels::metadata_replicas(self.founded, image);
         // The image knows no disk of a founder that has yet to register.
         voters.retain(|disk| image.broker_of_replica(*disk).is_some());
-        let command = MetadataCommand::SetLevels(LevelChange { levels, voters });
+        let command = BaseCommand::SetLevels(LevelChange { levels, voters });
         if let Err(error) = self.engine.controller.submit(command, SUBMIT_TIMEOUT).await {
             self.show(format!("the feature level was not raised, trying again: {error}"));
             // A refused command changes the index that ends the caller's pause.

@@ -14,7 +14,7 @@ use super::replanning;
 use crate::broker::Broker;
 use crate::broker::planning::SUBMIT_TIMEOUT;
 use crate::config::moves::Balance;
-use crate::controller::commands::{METADATA_GROUP, MetadataCommand};
+use crate::controller::commands::{BaseCommand, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC_ID};
 use crate::controller::moves::Reason;
@@ -64,7 +64,7 @@ impl ClusterReconciler {
             }
             if let Some(voters) = voters::next(&image, |node| self.broker.is_alive(node)) {
                 info!(?voters, "choosing the voters of the cluster's metadata");
-                self.submit(MetadataCommand::SetVoters(voters)).await;
+                self.submit(BaseCommand::SetVoters(voters)).await;
             }
             self.remove_drained(&image).await;
             if Instant::now() >= self.next_regain && self.regain(&image).await {
@@ -88,7 +88,7 @@ impl ClusterReconciler {
         self.next_review = Instant::now() + RETRY_PAUSE.max(REVIEW_PAUSE_PER_REPLICA * replicas as u32);
     }
 
-    async fn submit(&self, command: MetadataCommand) {
+    async fn submit(&self, command: BaseCommand) {
         if let Err(error) = self.broker.controller().submit(command, SUBMIT_TIMEOUT).await {
             debug!(%error, "cannot change the nodes now");
         }
@@ -106,7 +106,7 @@ impl ClusterReconciler {
                 == BTreeSet::from_iter(image.voting_disks())
             {
                 info!(%node, "removing a drained node from the cluster");
-                self.submit(MetadataCommand::SetNode { node, state: NodeState::Gone }).await;
+                self.submit(BaseCommand::SetNode { node, state: NodeState::Gone }).await;
             }
         }
     }
@@ -159,7 +159,7 @@ impl ClusterReconciler {
             || image.staying_nodes().all(|node| facts.responds(node) || image.is_dead(node));
         for node in joining.into_iter().filter(|node| !needs_nodes && is_complete && facts.responds(*node)) {
             info!(%node, "a new node has its share of the replicas");
-            self.submit(MetadataCommand::SetNode { node, state: NodeState::Active }).await;
+            self.submit(BaseCommand::SetNode { node, state: NodeState::Active }).await;
         }
     }
 

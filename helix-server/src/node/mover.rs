@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::broker::load::{Detail, allot};
 use crate::broker::moves::PARTITIONS_PER_COMMAND;
 use crate::config::moves::limit;
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::BaseCommand;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::Arrival;
 use crate::ids::NodeId;
@@ -69,7 +69,7 @@ impl Mover {
     async fn submit(&self, arrivals: Vec<Arrival>) -> bool {
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         let submitted =
-            self.broker.controller().submit_until(MetadataCommand::Moved(arrivals).into(), deadline).await;
+            self.broker.controller().submit_until(BaseCommand::Moved(arrivals).into(), deadline).await;
         // At the deadline, the image may still lack the command.
         if submitted.inspect_err(|error| debug!(%error, "cannot report moves")).is_err()
             || Instant::now() >= deadline

@@ -16,7 +16,7 @@ use crate::cluster::ClusterLink;
 use crate::cluster::leaders::LeaderTable;
 use crate::config::ServerConfig;
 use crate::config::live::LiveConfig;
-use crate::controller::commands::{LevelChange, METADATA_GROUP, MetadataCommand};
+use crate::controller::commands::{BaseCommand, LevelChange, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::durable::founded::FoundedCluster;
@@ -88,7 +88,7 @@ impl LevelRaiser {
     async fn raise(&self, image: &ClusterImage, levels: Levels) {
         info!(?levels, "every node supports these feature levels: raising them");
         let voters = levels::metadata_replicas(&self.founded, image);
-        let command = MetadataCommand::SetLevels(LevelChange { levels, voters });
+        let command = BaseCommand::SetLevels(LevelChange { levels, voters });
         if let Err(error) = self.controller.submit(command, SUBMIT_TIMEOUT).await {
             warn!(%error, "the feature levels were not raised; trying again");
         }

@@ -16,10 +16,9 @@ use crate::config::ServerConfig;
 use crate::config::agreement::Declared;
 use crate::config::live::LiveConfig;
 use crate::controller::commands::{
-    BrokerRegistration, ClientListener, CommandError, CommandOutcome, MetadataCommand, NodeRegistration,
+    BaseCommand, BrokerRegistration, ClientListener, Command, CommandError, CommandOutcome, NodeRegistration,
 };
 use crate::controller::image::ClusterImage;
-use crate::controller::later_commands::Command;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::starts;
 use crate::ids::GroupId;
@@ -174,10 +173,8 @@ impl Registration {
 
     fn command(&self, level: Level) -> Command {
         match level {
-            Level::FIRST => Command::Earlier(MetadataCommand::RegisterBroker(first(&self.known))),
-            _ if level < Level::HEALING => {
-                Command::Earlier(MetadataCommand::RegisterNode(self.known.clone()))
-            }
+            Level::FIRST => Command::Base(BaseCommand::RegisterBroker(first(&self.known))),
+            _ if level < Level::HEALING => Command::Base(BaseCommand::RegisterNode(self.known.clone())),
             _ => Command::Register(self.known.clone(), Declared::clone(&self.config.declared())),
         }
     }

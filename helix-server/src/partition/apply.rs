@@ -42,7 +42,7 @@ impl Partition {
                 let compactable = Compactable::decode(&command.payload.to_bytes());
                 self.view.set_compactable(compactable.map(|it| it.up_to(self.view.high_watermark())));
             }
-            EntryTag::LaterMetadata => {
+            EntryTag::Extended => {
                 if let Err(error) = self.apply_extra(index, term, command) {
                     error!(group = %self.view.group, %index, %error, "skipping an unreadable entry");
                 }

@@ -41,7 +41,7 @@ impl History {
             let part = Self { log_start: self.log_start, segments: part.to_vec() };
             let to = Some(part.end()).filter(|end| *end > from).map_or(limit, |end| end.min(limit));
             commands.push(Command {
-                tag: EntryTag::LaterMetadata,
+                tag: EntryTag::Extended,
                 base_offset: Offset(from as u64),
                 offset_count: (to - from) as u32,
                 // Retention goes by the segments.

@@ -28,7 +28,7 @@ pub(crate) struct Mirrored {
 impl MirrorEntry {
     pub(super) fn command(&self, next_offset: Offset) -> Command {
         let payload = Payload::from_chunks(vec![versioned::encode(self).into()]);
-        Command::without_offsets(EntryTag::LaterMetadata, next_offset, payload)
+        Command::without_offsets(EntryTag::Extended, next_offset, payload)
     }
 
     pub(super) fn apply(self, state: &mut Option<Mirrored>, index: Index, next_offset: i64) {

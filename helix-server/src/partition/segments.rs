@@ -38,7 +38,7 @@ impl Segment {
 
     pub(crate) fn command(&self, next_offset: Offset) -> Command {
         let payload = Payload::from_chunks(vec![versioned::encode_as(TIERED, self).into()]);
-        Command::without_offsets(EntryTag::LaterMetadata, next_offset, payload)
+        Command::without_offsets(EntryTag::Extended, next_offset, payload)
     }
 }
 

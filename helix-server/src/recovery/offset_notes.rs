@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::gap_rules;
 use crate::broker::Broker;
-use crate::controller::later_commands::Command;
+use crate::controller::commands::Command;
 use crate::controller::recoveries::PartitionId;
 use crate::ids::GroupId;
 

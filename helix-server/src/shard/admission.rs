@@ -2,9 +2,8 @@
 
 use super::core::ShardContext;
 use crate::config::HostPort;
-use crate::controller::commands::{ClientListener, CommandError, MetadataCommand};
+use crate::controller::commands::{BaseCommand, ClientListener, Command, CommandError};
 use crate::controller::image::ClusterImage;
-use crate::controller::later_commands::Command;
 use crate::controller::levels;
 use crate::controller::machine::MetadataMachine;
 use crate::controller::registration::not_supported;
@@ -24,26 +23,23 @@ impl ShardContext {
         let (command, image) = (metadata.admit(command)?, metadata.image());
         let mut address = None;
         match &command {
-            Command::Earlier(MetadataCommand::SetLevels(change)) => {
+            Command::Base(BaseCommand::SetLevels(change)) => {
                 let supported_by = |node| self.cluster.supported_by(node);
                 levels::admit(image, &levels::nodes(&self.founded, image), &change.levels, supported_by)?;
             }
-            Command::Earlier(MetadataCommand::RegisterBroker(new)) => {
+            Command::Base(BaseCommand::RegisterBroker(new)) => {
                 let (name, protocol) = Default::default();
                 let listener = ClientListener { name, protocol, host: new.host.clone(), port: new.port };
                 address = Some(HostPort::new(&new.host, new.port));
                 self.admit_node(image, new.node, &[listener], command.level())?;
             }
-            Command::Earlier(MetadataCommand::RegisterNode(new)) | Command::Register(new, _) => {
+            Command::Base(BaseCommand::RegisterNode(new)) | Command::Register(new, _) => {
                 address = new.listeners.first().map(|first| HostPort::new(&first.host, first.port));
                 self.admit_node(image, new.node, &new.listeners, command.level())?;
             }
             _ => {}
         }
-        Ok((
-            if command.level() == Level::FIRST { EntryTag::Metadata } else { EntryTag::LaterMetadata },
-            address,
-        ))
+        Ok((if command.level() == Level::FIRST { EntryTag::Metadata } else { EntryTag::Extended }, address))
     }
 
     fn admit_node(

@@ -7,8 +7,7 @@ use helix_wal::Payload;
 
 use super::core::Shard;
 use crate::controller::arbiter::{Vote, VoteRequest};
-use crate::controller::commands::METADATA_GROUP;
-use crate::controller::later_commands;
+use crate::controller::commands::{self, METADATA_GROUP};
 use crate::entry::{Command, EntryTag};
 use crate::levels::Level;
 
@@ -106,8 +105,8 @@ impl Shard {
         let has_votes = self.context.image.load().levels().helix() >= Level::ARBITRATION;
         self.arbitration.is_suspension_due = !has_votes;
         let Some(replica) = self.replicas.get(METADATA_GROUP).filter(|_| has_votes) else { return };
-        let payload = Payload::from_chunks(vec![later_commands::Command::SuspendVotes.encode().into()]);
-        let command = Command::without_offsets(EntryTag::LaterMetadata, replica.track.next_offset(), payload);
+        let payload = Payload::from_chunks(vec![commands::Command::SuspendVotes.encode().into()]);
+        let command = Command::without_offsets(EntryTag::Extended, replica.track.next_offset(), payload);
         self.propose_maintenance(METADATA_GROUP, command);
     }
 

@@ -300,7 +300,7 @@ impl Shard {
                 (Machine::Metadata(metadata), body) => {
                     let bytes = match body {
                         Body::Data(command)
-                            if matches!(command.tag, EntryTag::Metadata | EntryTag::LaterMetadata) =>
+                            if matches!(command.tag, EntryTag::Metadata | EntryTag::Extended) =>
                         {
                             Some(command.payload.to_bytes())
                         }

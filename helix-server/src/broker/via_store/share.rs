@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::backoff::Backoff;
 use crate::broker::Broker;
-use crate::broker::later_request::LaterRequest;
+use crate::broker::typed_request::TypedRequest;
 use crate::ops::metrics::shared_objects::Bypass;
 use crate::tier::shared::layout::{Layout, Portion};
 use crate::tier::shared::queue::Outcome;
@@ -131,7 +131,7 @@ async fn deliver(
         return Ok(());
     }
     let node = broker.parts.cluster.node_of(receiver).ok_or(Bypass::Slow)?;
-    let asked = broker.parts.leader_requests.ask(node, |it| LaterRequest::Download(portion, it), deadline);
+    let asked = broker.parts.leader_requests.ask(node, |it| TypedRequest::Download(portion, it), deadline);
     let with_node =
         |it: Failure| Failure { error: it.error.map(|error| format!("node {node}: {error}")), ..it };
     asked.await.ok_or(Bypass::Slow)?.map_err(with_node)

@@ -10,9 +10,7 @@ use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
 use crate::config::tiering::Tiering;
 use crate::config::topic::{REGISTRY, TopicConfig};
-use crate::controller::commands::{
-    CommandError, ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand,
-};
+use crate::controller::commands::{BaseCommand, CommandError, ConfigChange, ConfigOperation, ConfigSubject};
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::coordinator::subjects::adoption::{flawed, survey};
@@ -35,7 +33,7 @@ async fn set_gaps(broker: &Broker, topic: &TopicImage, gaps: Option<i32>) -> Res
     ];
     let change =
         ConfigChange { subject: ConfigSubject::Topic(topic.topic_id), replace: false, values: values.into() };
-    broker.controller().submit(MetadataCommand::AlterConfigs(change), PATIENCE).await.map(drop)
+    broker.controller().submit(BaseCommand::AlterConfigs(change), PATIENCE).await.map(drop)
 }
 
 impl SchemaRegistry {

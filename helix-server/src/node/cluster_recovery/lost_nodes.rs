@@ -7,7 +7,7 @@ use helix_raft::planted;
 
 use crate::broker::Broker;
 use crate::broker::planning::SUBMIT_TIMEOUT;
-use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
+use crate::controller::commands::{BaseCommand, ConfigChange, ConfigOperation, ConfigSubject};
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::is_coordinated;
 use crate::controller::moves::{Reason, Reassignment};
@@ -19,7 +19,7 @@ use crate::ops::recovery_plan::Plan;
 /// Cancels a drain that needed the lost nodes as its targets, and returns a remark about it. It could never
 /// end, and would keep the lost nodes in the cluster.
 pub(super) async fn cancel_drain(broker: &Broker, node: NodeId) -> String {
-    let cancel = MetadataCommand::SetNode { node, state: NodeState::Joining };
+    let cancel = BaseCommand::SetNode { node, state: NodeState::Joining };
     match broker.controller().submit(cancel, SUBMIT_TIMEOUT).await {
         Ok(_) => format!("the drain of node {node} is cancelled, because too few nodes would remain"),
         Err(error) => format!("can't cancel the drain of node {node}: {error}"),
@@ -67,7 +67,7 @@ async fn keep_settings(broker: &Broker, kept: &BTreeMap<String, String>) -> Resu
     }
     let values = kept.iter().map(|(name, value)| (name.clone(), ConfigOperation::Set(value.clone())));
     let change = ConfigChange { subject: ConfigSubject::Brokers, replace: false, values: values.collect() };
-    let outcome = broker.controller().submit(MetadataCommand::AlterConfigs(change), SUBMIT_TIMEOUT).await;
+    let outcome = broker.controller().submit(BaseCommand::AlterConfigs(change), SUBMIT_TIMEOUT).await;
     outcome.map(drop).map_err(|error| format!("can't keep the settings of the lost nodes: {error}"))
 }
 
@@ -81,7 +81,7 @@ async fn drain(broker: &Broker, node: NodeId) -> Result<(), String> {
         let has_to_wait = image.moves().iter().next().is_some() || image.held_by(node) > 0;
         return if has_to_wait { Ok(()) } else { Err(reason) };
     }
-    let drain = MetadataCommand::SetNode { node, state: NodeState::Draining };
+    let drain = BaseCommand::SetNode { node, state: NodeState::Draining };
     broker.controller().submit(drain, SUBMIT_TIMEOUT).await.map(drop).map_err(|error| error.to_string())
 }
 

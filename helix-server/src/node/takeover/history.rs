@@ -12,9 +12,9 @@ use super::{GROUPS_PER_MESSAGE, RECORD_TIMEOUT, retention};
 use crate::broker::Broker;
 use crate::config::tiering::{ENABLE, RECOVER_WITHOUT_HISTORY};
 use crate::controller::attachments::Attachment;
+use crate::controller::commands::Command;
 use crate::controller::hosted::Named;
 use crate::controller::image::{PartitionImage, TopicImage};
-use crate::controller::later_commands::Command;
 use crate::entry::ToWal;
 use crate::recovery::history::{Found, HistoryError, Listing, find};
 

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
-use crate::controller::commands::MetadataCommand;
+use crate::controller::commands::BaseCommand;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::takeovers::ProposedTakeover;
 use crate::ids::NodeId;
@@ -93,8 +93,8 @@ pub(super) fn given_up(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaId> 
 
 /// Submits takeovers to the metadata group. The image then shows those that count.
 async fn record(broker: &Broker, proposed: &[ProposedTakeover]) -> Result<(), SubmitError> {
-    let commands = proposed.chunks(GROUPS_PER_MESSAGE).map(|part| MetadataCommand::TakeOver(part.to_vec()));
-    let commands: Vec<MetadataCommand> = commands.collect();
+    let commands = proposed.chunks(GROUPS_PER_MESSAGE).map(|part| BaseCommand::TakeOver(part.to_vec()));
+    let commands: Vec<BaseCommand> = commands.collect();
     let outcomes = broker.controller().submit_all(commands, Instant::now() + RECORD_TIMEOUT).await;
     outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
 }

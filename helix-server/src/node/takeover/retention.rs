@@ -8,7 +8,7 @@ use super::RECORD_TIMEOUT;
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
 use crate::config::topic::TopicConfig;
-use crate::controller::commands::{ConfigChange, ConfigOperation, ConfigSubject, MetadataCommand};
+use crate::controller::commands::{BaseCommand, ConfigChange, ConfigOperation, ConfigSubject};
 use crate::controller::image::TopicImage;
 
 const UNLIMITED: i64 = -1;
@@ -37,7 +37,7 @@ pub(super) async fn restore(
         replace: false,
         values: values.collect(),
     };
-    broker.controller().submit(MetadataCommand::AlterConfigs(change), RECORD_TIMEOUT).await.map(drop)
+    broker.controller().submit(BaseCommand::AlterConfigs(change), RECORD_TIMEOUT).await.map(drop)
 }
 
 fn longer_limits(current: &TopicConfig, described: &TopicConfig) -> Vec<(&'static str, i64)> {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use helix_raft::{HardState, Membership};
 use helix_server::controller::commands::{
-    BrokerRegistration, ClientListener, ConfigChange, ConfigOperation, ConfigSubject, LevelChange,
-    ListChange, MetadataCommand, NewTopic, NodeRegistration,
+    BaseCommand, BrokerRegistration, ClientListener, ConfigChange, ConfigOperation, ConfigSubject,
+    LevelChange, ListChange, NewTopic, NodeRegistration,
 };
 use helix_server::controller::image::ClusterImage;
 use helix_server::controller::machine::MetadataMachine;
@@ -284,34 +284,20 @@ fn seeds() -> Vec<Vec<u8>> {
         input(EPOCHS, br#"{"topic":"a","topic_id":"00000000-0000-0000-0000-000000000005","groups":{"0":7}}"#),
         input(COMMANDS, &commands),
         input(IMAGE, &[with_length(&machine.checkpoint()), commands.clone()].concat()),
-        input(
-            COMMANDS,
-            &later_commands().iter().flat_map(|command| with_length(command)).collect::<Vec<_>>(),
-        ),
+        input(COMMANDS, &commands().iter().flat_map(|command| with_length(command)).collect::<Vec<_>>()),
     ]
 }
 
 /// A history with each command of level 10, whose type is private.
-fn later_commands() -> Vec<Vec<u8>> {
-    let [
-        ..,
-        create,
-        _,
-        _,
-        _,
-        _,
-        _,
-        _,
-        MetadataCommand::SetLevels(raise),
-        MetadataCommand::RegisterNode(node),
-        _,
-    ] = &example_commands()[..]
+fn commands() -> Vec<Vec<u8>> {
+    let [.., create, _, _, _, _, _, _, BaseCommand::SetLevels(raise), BaseCommand::RegisterNode(node), _] =
+        &example_commands()[..]
     else {
         unreachable!()
     };
     let (levels, voters) = ([(HELIX_VERSION, Level::HEALING)].into_iter().collect(), raise.voters.clone());
     let mut earlier = example_commands()[..2].to_vec();
-    earlier.push(MetadataCommand::SetLevels(LevelChange { levels, voters }));
+    earlier.push(BaseCommand::SetLevels(LevelChange { levels, voters }));
     let later = [
         versioned::encode(&(1_u8, node, vec![("log.retention.ms", "-1")], vec![("a", "b")], vec!["a login"])),
         versioned::encode(&(2_u8, NodeId(2), vec![("num.partitions", "3", NodeId(1))])),
@@ -319,11 +305,7 @@ fn later_commands() -> Vec<Vec<u8>> {
         versioned::encode(&(4_u8, vec![Uuid::from_u128(5)])),
         versioned::encode(&(5_u8, NodeId(1), true)),
     ];
-    earlier
-        .iter()
-        .map(MetadataCommand::encode)
-        .chain(later.map(|it| [&[2, 10, 0], &it[1..]].concat()))
-        .collect()
+    earlier.iter().map(BaseCommand::encode).chain(later.map(|it| [&[2, 10, 0], &it[1..]].concat())).collect()
 }
 
 fn example_state() -> NodeState {
@@ -368,9 +350,9 @@ fn example_producers() -> Vec<u8> {
     out
 }
 
-fn example_commands() -> Vec<MetadataCommand> {
+fn example_commands() -> Vec<BaseCommand> {
     let register = |node: i32| {
-        MetadataCommand::RegisterBroker(BrokerRegistration {
+        BaseCommand::RegisterBroker(BrokerRegistration {
             node: NodeId(node),
             replica: ReplicaId(node as u64),
             incarnation: Incarnation(1),
@@ -403,23 +385,23 @@ fn example_commands() -> Vec<MetadataCommand> {
             ("log.cleanup.policy", ConfigOperation::Subtract(change())),
         ];
         let values = values.map(|(name, operation)| (name.to_owned(), operation));
-        MetadataCommand::AlterConfigs(ConfigChange { subject, replace, values: values.into() })
+        BaseCommand::AlterConfigs(ConfigChange { subject, replace, values: values.into() })
     };
     vec![
         register(1),
         register(2),
-        MetadataCommand::CreateTopic(topic),
-        MetadataCommand::CreateTopic(chosen),
-        MetadataCommand::CreatePartitions { topic_id, total: 5, assignments: None },
-        MetadataCommand::AllocateProducerIds { count: 1000 },
+        BaseCommand::CreateTopic(topic),
+        BaseCommand::CreateTopic(chosen),
+        BaseCommand::CreatePartitions { topic_id, total: 5, assignments: None },
+        BaseCommand::AllocateProducerIds { count: 1000 },
         alter(ConfigSubject::Topic(topic_id), false),
         alter(ConfigSubject::Broker(NodeId(1)), false),
         alter(ConfigSubject::Brokers, true),
-        MetadataCommand::SetLevels(LevelChange {
+        BaseCommand::SetLevels(LevelChange {
             levels: [(HELIX_VERSION, Level::SECOND)].into_iter().collect(),
             voters: vec![ReplicaId(1), ReplicaId(2)],
         }),
-        MetadataCommand::RegisterNode(NodeRegistration {
+        BaseCommand::RegisterNode(NodeRegistration {
             node: NodeId(2),
             disk: ReplicaId(3),
             incarnation: Incarnation(1),
@@ -435,6 +417,6 @@ fn example_commands() -> Vec<MetadataCommand> {
             release: "0.1.0".to_owned(),
             can: SupportedLevels::default(),
         }),
-        MetadataCommand::DeleteTopic { topic_id },
+        BaseCommand::DeleteTopic { topic_id },
     ]
 }

@@ -5,7 +5,7 @@ use helix_raft::{Incarnation, ReplicaId};
 use super::super::consumer::call::{Beat, ConsumerHeartbeat, JOINS, LEAVES, PAUSES, Sight};
 use super::super::consumer::member::{Partitions, Pattern};
 use super::*;
-use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
+use crate::controller::commands::{BaseCommand, BrokerRegistration, NewTopic};
 use crate::ids::NodeId;
 use crate::pattern::PatternError;
 
@@ -41,12 +41,12 @@ impl World {
         let (node, replica, incarnation) = (NodeId(1), ReplicaId(1), Incarnation(1));
         let broker =
             BrokerRegistration { node, replica, incarnation, host: "host".into(), port: 1, rack: None };
-        world.change_metadata(MetadataCommand::RegisterBroker(broker));
+        world.change_metadata(BaseCommand::RegisterBroker(broker));
         world.create("topic", TOPIC, 4);
         world
     }
 
-    fn change_metadata(&mut self, command: MetadataCommand) {
+    fn change_metadata(&mut self, command: BaseCommand) {
         let mut cluster = self.cluster.lock();
         Arc::make_mut(&mut cluster.image).apply(command).unwrap();
         cluster.metadata_index += 1;
@@ -56,7 +56,7 @@ impl World {
         let (name, configs) = (name.to_owned(), BTreeMap::new());
         let topic =
             NewTopic { name, topic_id, partitions, replication_factor: 1, assignments: None, configs };
-        self.change_metadata(MetadataCommand::CreateTopic(topic));
+        self.change_metadata(BaseCommand::CreateTopic(topic));
     }
 
     pub(super) fn send_beat(&mut self, client: &Client) -> Answer<Result<Beat, GroupError>> {
@@ -222,8 +222,8 @@ fn a_pattern_follows_the_topics_that_its_user_may_see() {
     world.create("stop", Uuid::from_u128(3), 1);
     let clients = world.settle(clients);
     assert_eq!(clients.clone().map(|it| it.owned.len()), [1, 4]);
-    world.change_metadata(MetadataCommand::CreatePartitions { topic_id: TOPIC, total: 6, assignments: None });
-    world.change_metadata(MetadataCommand::DeleteTopic { topic_id: Uuid::from_u128(2) });
+    world.change_metadata(BaseCommand::CreatePartitions { topic_id: TOPIC, total: 6, assignments: None });
+    world.change_metadata(BaseCommand::DeleteTopic { topic_id: Uuid::from_u128(2) });
     assert_eq!(world.settle(clients).map(|it| it.owned.len()), [0, 6]);
 }
 

@@ -16,12 +16,12 @@ use crate::tier::shared::layout::Portion;
 use crate::tier::shared::transfer::Failure;
 use crate::versioned;
 
-/// The version byte of an encoded [`LaterRequest`].
-pub(super) const LATER: u8 = 2;
+/// The version byte of an encoded [`TypedRequest`].
+pub(super) const TYPED: u8 = 2;
 
 /// A request to another node. A variant and its response never change, and new variants are appended.
 #[derive(Serialize, Deserialize)]
-pub(super) enum LaterRequest {
+pub(super) enum TypedRequest {
     /// Report the size and the traffic of the node's replicas, and the room on its disk.
     Load(Detail, Returns<DiskLoad>),
     /// Report the tiering state of these partitions.
@@ -50,7 +50,7 @@ pub(super) enum LaterRequest {
     StopTurn(Returns<(Turn, Option<u64>)>),
 }
 
-impl LaterRequest {
+impl TypedRequest {
     /// The protocol version below which no node knows this request. Such nodes don't get the request.
     pub(super) const fn since(&self) -> Protocol {
         match self {
@@ -71,7 +71,7 @@ impl LaterRequest {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        versioned::encode_as(LATER, self)
+        versioned::encode_as(TYPED, self)
     }
 }
 
@@ -84,36 +84,36 @@ mod tests {
     const DISK: ReplicaId = ReplicaId(9);
 
     /// Encodes a request, and checks that the serving node can decode it.
-    fn bytes<T>(request: impl FnOnce(Returns<T>) -> LaterRequest) -> Vec<u8> {
+    fn bytes<T>(request: impl FnOnce(Returns<T>) -> TypedRequest) -> Vec<u8> {
         let bytes = Returns::request(request).encode();
-        assert_eq!(versioned::decode_rest::<LaterRequest>(&bytes[1..]).unwrap().encode(), bytes);
+        assert_eq!(versioned::decode_rest::<TypedRequest>(&bytes[1..]).unwrap().encode(), bytes);
         bytes
     }
 
     #[test]
-    fn later_requests_keep_their_bytes() {
-        assert_eq!(bytes(|it| LaterRequest::Load(Detail::Sizes, it)), [2, 0, 1]);
-        assert_eq!(bytes(|it| LaterRequest::TierReports([GROUP].into(), it)), [2, 1, 1, 7]);
-        assert_eq!(bytes(LaterRequest::TierSample), [2, 2]);
-        assert_eq!(bytes(|it| LaterRequest::LogStarts(vec![GROUP], it)), [2, 3, 1, 7]);
-        assert_eq!(bytes(LaterRequest::Health), [2, 4]);
-        assert_eq!(bytes(LaterRequest::AcceptClock), [2, 5]);
-        assert_eq!(bytes(LaterRequest::HealthWithStore), [2, 6]);
-        assert_eq!(bytes(|it| LaterRequest::Stopping(DISK, Incarnation(3), it)), [2, 7, 9, 3]);
-        assert_eq!(bytes(|it| LaterRequest::LeadersDigest(DISK, it)), [2, 8, 9]);
-        assert_eq!(bytes(LaterRequest::Impaired), [2, 9]);
-        assert_eq!(bytes(|it| LaterRequest::Refill(DISK, vec![GROUP], it)), [2, 10, 9, 1, 7]);
-        assert_eq!(bytes(LaterRequest::StopTurn), [2, 12]);
+    fn typed_requests_keep_their_bytes() {
+        assert_eq!(bytes(|it| TypedRequest::Load(Detail::Sizes, it)), [2, 0, 1]);
+        assert_eq!(bytes(|it| TypedRequest::TierReports([GROUP].into(), it)), [2, 1, 1, 7]);
+        assert_eq!(bytes(TypedRequest::TierSample), [2, 2]);
+        assert_eq!(bytes(|it| TypedRequest::LogStarts(vec![GROUP], it)), [2, 3, 1, 7]);
+        assert_eq!(bytes(TypedRequest::Health), [2, 4]);
+        assert_eq!(bytes(TypedRequest::AcceptClock), [2, 5]);
+        assert_eq!(bytes(TypedRequest::HealthWithStore), [2, 6]);
+        assert_eq!(bytes(|it| TypedRequest::Stopping(DISK, Incarnation(3), it)), [2, 7, 9, 3]);
+        assert_eq!(bytes(|it| TypedRequest::LeadersDigest(DISK, it)), [2, 8, 9]);
+        assert_eq!(bytes(TypedRequest::Impaired), [2, 9]);
+        assert_eq!(bytes(|it| TypedRequest::Refill(DISK, vec![GROUP], it)), [2, 10, 9, 1, 7]);
+        assert_eq!(bytes(TypedRequest::StopTurn), [2, 12]);
         assert_eq!(versioned::encode(&[Turn::Stays, Turn::Waits, Turn::Stops]), [1, 0, 1, 2]);
         let range = Reference { object: ObjectId([5; 16]), position: 1, length: 2 };
-        let download = bytes(|it| LaterRequest::Download(Portion { range, crc32: 3, own_bytes: 4 }, it));
+        let download = bytes(|it| TypedRequest::Download(Portion { range, crc32: 3, own_bytes: 4 }, it));
         assert_eq!(download, [&[2, 11][..], &[5; 16], &[1, 2, 3, 4]].concat());
     }
 
     #[test]
     fn a_response_is_a_version_byte_and_its_value() {
-        let request = versioned::decode_rest::<LaterRequest>(&[3, 1, 7]).unwrap();
-        let LaterRequest::LogStarts(_, returns) = request else { panic!("another request") };
+        let request = versioned::decode_rest::<TypedRequest>(&[3, 1, 7]).unwrap();
+        let TypedRequest::LogStarts(_, returns) = request else { panic!("another request") };
         assert_eq!(returns.encode(&BTreeMap::from([(GROUP, (2, 3))])).into_bytes(), [1, 1, 7, 4, 6]);
     }
 }
