@@ -578,6 +578,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::leaders::LeaderInfo;
+    use crate::variants::assert_pinned;
 
     const GROUP: GroupId = GroupId(1);
 
@@ -593,6 +594,8 @@ mod tests {
 
     #[test]
     fn leader_requests_keep_their_bytes() {
+        assert_pinned::<LeaderRequest>(7);
+        assert_pinned::<Detail>(3);
         let bytes = |request: LeaderRequest| versioned::encode(&request);
         assert_eq!(bytes(LeaderRequest::TransferLeadership { group: GROUP, to: ReplicaId(9) }), [1, 0, 1, 9]);
         assert_eq!(bytes(LeaderRequest::Quorum), [1, 1]);

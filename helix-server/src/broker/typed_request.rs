@@ -79,6 +79,7 @@ impl TypedRequest {
 mod tests {
     use super::*;
     use crate::partition::reference::{ObjectId, Reference};
+    use crate::variants::assert_pinned;
 
     const GROUP: GroupId = GroupId(7);
     const DISK: ReplicaId = ReplicaId(9);
@@ -92,6 +93,7 @@ mod tests {
 
     #[test]
     fn typed_requests_keep_their_bytes() {
+        assert_pinned::<TypedRequest>(13);
         assert_eq!(bytes(|it| TypedRequest::Load(Detail::Sizes, it)), [2, 0, 1]);
         assert_eq!(bytes(|it| TypedRequest::TierReports([GROUP].into(), it)), [2, 1, 1, 7]);
         assert_eq!(bytes(TypedRequest::TierSample), [2, 2]);
