@@ -59,8 +59,6 @@ pub(super) struct PeerContext {
     pub(super) bulk_budget: Arc<Semaphore>,
     /// `true` tells all tasks to stop. Each holds a receiver until it ends.
     pub(super) stop: watch::Sender<bool>,
-    /// Messages dropped because their receiver is unknown, or sender or receiver do not match the connection.
-    pub(super) misdirected: AtomicU64,
     /// Ignored messages of a kind that this release doesn't know.
     pub(super) unknown: AtomicU64,
     /// What this node says of itself.
@@ -105,7 +103,6 @@ impl PeerContext {
             receive_budget: budget(),
             bulk_budget: budget(),
             stop: watch::Sender::new(false),
-            misdirected: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             about,
             level: AtomicU16::new(Level::FIRST.0),

@@ -93,7 +93,6 @@ impl PeersHandle {
     /// counted, and Raft sends it again.
     pub fn send_raft(&self, message: Message<Command>) {
         let Some(link) = self.context.roster.route_to(message.to) else {
-            self.context.misdirected.fetch_add(1, Ordering::Relaxed);
             return;
         };
         // The link counts dropped messages.
@@ -317,13 +316,6 @@ impl PeersHandle {
     pub(crate) fn received_by_node(&self) -> Vec<(NodeId, u64)> {
         let links = self.context.roster.links();
         links.iter().map(|link| (link.node, link.received_bytes.load(Ordering::Relaxed))).collect()
-    }
-
-    /// Number of messages dropped because their receiver is unknown, or sender or receiver do not match the
-    /// connection.
-    #[must_use]
-    pub fn misdirected_messages(&self) -> u64 {
-        self.context.misdirected.load(Ordering::Relaxed)
     }
 
     /// Bytes received on the data and bulk lanes that still hold a permit.

@@ -391,11 +391,7 @@ impl Connection<'_> {
 
     /// Whether the other node belongs to the cluster of this one. If not, its message is counted.
     fn is_of_this_cluster(&self) -> bool {
-        let is_member = self.context.me().shares_cluster_with(&self.identity);
-        if !is_member {
-            self.context.misdirected.fetch_add(1, Ordering::Relaxed);
-        }
-        is_member
+        self.context.me().shares_cluster_with(&self.identity)
     }
 
     /// Ignores a message of a later release: it carries nothing that this node would need. If the connection
@@ -543,8 +539,6 @@ impl Connection<'_> {
             message.from == self.identity.replica && message.from_incarnation == self.identity.incarnation;
         if to_this_process && from_this_peer && me.shares_cluster_with(&self.identity) {
             self.batch.push(inbound);
-        } else {
-            self.context.misdirected.fetch_add(1, Ordering::Relaxed);
         }
     }
 
