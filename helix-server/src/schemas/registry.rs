@@ -158,12 +158,6 @@ impl Registry {
         }
     }
 
-    /// The console's registry, if it has one.
-    #[must_use]
-    pub fn of_config(config: &BrokerConfig) -> Option<Self> {
-        Some(Self::for_console(config)).filter(Self::has_url)
-    }
-
     /// Without an address, it only holds the cache for [`Self::for_user`].
     pub(crate) fn for_console(config: &BrokerConfig) -> Self {
         let credentials_file = config.console_registry_credentials.clone();
@@ -206,30 +200,22 @@ impl Registry {
     }
 
     /// What [`Self::schema`] would return without asking the registry, if anything.
-    pub fn cached(&self, id: u32) -> Option<Found> {
-        self.cached_by(SchemaId::Number(id), "")
-    }
-
-    pub(crate) fn cached_by(&self, id: SchemaId, subject: &str) -> Option<Found> {
+    pub(crate) fn cached(&self, id: SchemaId, subject: &str) -> Option<Found> {
         self.cache.lock().get(&self.key(id, subject))
     }
 
-    /// The schema with this id. The registry gets three seconds, and is not asked while it is down.
+    /// The schema with this id, for a record that would usually have this subject. The registry gets three
+    /// seconds, and is not asked while it is down.
     ///
     /// # Errors
     /// If the registry doesn't send it, or it is not valid.
-    pub async fn schema(&self, id: u32) -> Found {
-        self.schema_by(SchemaId::Number(id), "").await
-    }
-
-    /// For a record that would usually have this subject.
-    pub(crate) async fn schema_by(&self, id: SchemaId, subject: &str) -> Found {
-        if let Some(found) = self.cached_by(id, subject) {
+    pub(crate) async fn schema(&self, id: SchemaId, subject: &str) -> Found {
+        if let Some(found) = self.cached(id, subject) {
             return found;
         }
         let busy = |_| SchemaError::new("many other schemas are loading; try again");
         let _loading = timeout(TIME_LIMIT, self.loading.acquire()).await.map_err(busy)?;
-        if let Some(found) = self.cached_by(id, subject) {
+        if let Some(found) = self.cached(id, subject) {
             return found;
         }
 
@@ -568,13 +554,20 @@ mod tests {
         let (listener, url) = listen().await;
         tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
         let registry = Registry::new(url.clone(), Some("a:b\n".to_owned()));
-        assert!(registry.cached(1).is_none());
-        assert!(registry.schema(2).await.unwrap_err().to_string().contains("nothing at"));
-        registry.schema(1).await.unwrap();
+        assert!(registry.cached(SchemaId::Number(1), "").is_none());
+        assert!(
+            registry.schema(SchemaId::Number(2), "").await.unwrap_err().to_string().contains("nothing at")
+        );
+        registry.schema(SchemaId::Number(1), "").await.unwrap();
         let mut json = Vec::new();
-        registry.cached(1).unwrap().unwrap().write_json(&[0, 0, 0, 0, 1, 0], &mut json).unwrap();
+        registry
+            .cached(SchemaId::Number(1), "")
+            .unwrap()
+            .unwrap()
+            .write_json(&[0, 0, 0, 0, 1, 0], &mut json)
+            .unwrap();
         assert_eq!(json, br#"{"it":{"it":"X"}}"#);
-        let refused = Registry::new(url, None).schema(1).await.unwrap_err();
+        let refused = Registry::new(url, None).schema(SchemaId::Number(1), "").await.unwrap_err();
         assert!(refused.to_string().contains("user and password"), "{refused}");
     }
 
@@ -585,9 +578,11 @@ mod tests {
         let node = Registry::new(url, Some("a:b".to_owned()));
         let [allowed, denied] =
             ["a", "b"].map(|user| node.for_user(user, None, Some(Box::new(move |it| it.starts_with(user)))));
-        allowed.schema(1).await.unwrap();
-        for error in [denied.schema(1).await.unwrap_err(), denied.encoder("a-value", None).await.unwrap_err()]
-        {
+        allowed.schema(SchemaId::Number(1), "").await.unwrap();
+        for error in [
+            denied.schema(SchemaId::Number(1), "").await.unwrap_err(),
+            denied.encoder("a-value", None).await.unwrap_err(),
+        ] {
             assert!(error.to_string().ends_with(DENIED), "{error}");
         }
     }
@@ -598,10 +593,11 @@ mod tests {
         tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
         let registry = Registry::new(url, Some("a:b".to_owned()));
         for (id, reason) in [(3, "1 MiB"), (4, "422"), (5, "too long"), (6, "500"), (7, "not a schema")] {
-            let error = registry.schema(id).await.unwrap_err().to_string();
+            let error = registry.schema(SchemaId::Number(id), "").await.unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
-        let (one, other) = tokio::join!(registry.schema(1), registry.schema(1));
+        let (one, other) =
+            tokio::join!(registry.schema(SchemaId::Number(1), ""), registry.schema(SchemaId::Number(1), ""));
         assert!(Arc::ptr_eq(&one.unwrap(), &other.unwrap()));
     }
 
@@ -611,7 +607,7 @@ mod tests {
         let cache_mib = |mib: usize| {
             let mut config = BrokerConfig::default();
             (config.memory_bytes, config.console_registry_url) = (mib << 20, console_registry_url.clone());
-            Registry::of_config(&config).unwrap().cache.lock().max_bytes >> 20
+            Registry::for_console(&config).cache.lock().max_bytes >> 20
         };
         assert_eq!([16, 192, 4096].map(cache_mib), [64, 192, 512]);
     }
@@ -642,11 +638,11 @@ mod tests {
     async fn a_silent_registry_is_left_alone_for_a_while() {
         let (_listener, url) = listen().await;
         let registry = Registry::new(url, None);
-        let error = registry.schema(1).await.unwrap_err();
+        let error = registry.schema(SchemaId::Number(1), "").await.unwrap_err();
         assert!(error.to_string().contains("no response"), "{error}");
-        assert_eq!(registry.cached(2).unwrap().unwrap_err(), error);
+        assert_eq!(registry.cached(SchemaId::Number(2), "").unwrap().unwrap_err(), error);
         tokio::time::advance(PAUSE).await;
-        assert!(registry.cached(1).is_none());
+        assert!(registry.cached(SchemaId::Number(1), "").is_none());
     }
 
     #[tokio::test(start_paused = true)]

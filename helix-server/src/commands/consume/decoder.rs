@@ -100,7 +100,7 @@ impl Decoder {
         }
         let Some(registry) = &self.registry else { return undecoded(None) };
         let subject = self.prefix.clone() + &part.side.subject(topic);
-        match registry.schema_by(id, &subject).await.and_then(|schema| schema.decode(framed, &mut json)) {
+        match registry.schema(id, &subject).await.and_then(|schema| schema.decode(framed, &mut json)) {
             Ok(Remarks { message, rival }) => {
                 let side = part.side.name();
                 let hint = if rival.is_none() {

@@ -88,7 +88,7 @@ impl Decoder {
 
     fn look_up(&mut self, id: Wanted) -> Found {
         let cached =
-            self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached_by(id.0, &id.1.subject(&self.topic));
+            self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached(id.0, &id.1.subject(&self.topic));
         if cached.is_none() && self.lacking.len() < MAX_LACKING {
             self.lacking.insert(id);
         }
@@ -109,8 +109,7 @@ impl Decoder {
         let Self { registry: Some(registry), lacking, topic, .. } = self else { return };
         let subjects = Side::BOTH.map(|side| side.subject(&topic));
         let loading = env.spawn(async move {
-            join_all(lacking.iter().map(|(id, side)| registry.schema_by(*id, &subjects[*side as usize])))
-                .await;
+            join_all(lacking.iter().map(|(id, side)| registry.schema(*id, &subjects[*side as usize]))).await;
         });
         let _late = tokio::time::timeout(patience, loading).await;
     }
