@@ -104,7 +104,6 @@ use parts::Parts;
 use registration::Registration;
 use supervisor::NodeSupervisor;
 
-pub use crate::monitor::survey;
 pub use last_start::check_last_start;
 pub(crate) use own_directory::check_log_dirs;
 pub use own_directory::{DataElsewhere, check_directory};

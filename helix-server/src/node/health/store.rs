@@ -50,7 +50,9 @@ impl StoreCheck {
         let probe = tier.probe.lock();
         let mut stores =
             Stores::compare(probe.report(tier), &probe.members.tokens, others.map(peer).collect_map());
-        let is_unsound = !stores.own.is_sound && stores.reports().any(|it| it.has_store);
+        // A closed node doesn't try its store.
+        let is_open = broker.live_config().started().levels.serves(image.levels().helix());
+        let is_unsound = is_open && !stores.own.is_sound && stores.reports().any(|it| it.has_store);
         let is_worse =
             is_unsound && stores.peers.keys().any(|it| stores.report_of(*it).is_some_and(|it| it.is_sound));
         let (may_pass, cause) = if stores.own.has_store { (1, APART) } else { (0, NO_STORE) };
