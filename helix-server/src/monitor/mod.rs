@@ -6,6 +6,6 @@ pub(crate) mod bug_report;
 pub(crate) mod open_transactions;
 pub(crate) mod recorder;
 pub(crate) mod reports;
-pub mod survey;
+pub(crate) mod survey;
 
 pub(crate) use affected::Affected;
