@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::leader_racks::{end, start};
 use crate::program::{Cluster, assert_has};
 use crate::support::http::ask_console;
-use crate::support::node::{Node, call, until};
+use crate::support::node::{call, until};
 use crate::support::records::{batch, record};
 
 const ON: &str = "helix.replicate.via.store=true";
