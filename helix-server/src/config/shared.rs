@@ -183,7 +183,8 @@ mod tests {
         helix.peer helix.fetch helix.tail helix.shards helix.move helix.leader helix.commit helix.wal helix.disk \
         helix.http helix.console helix.users helix.metrics helix.group helix.transactional.ids.max.bytes \
         helix.transactions.open helix.remote helix.registry helix.share remote.log.manager log.local helix.restored \
-        helix.standby helix.stop max.connection.creation connection.failed cordoned helix.log.dirs log.dir.failure replica.alter";
+        helix.standby helix.stop max.connection.creation connection.failed cordoned helix.log.dirs log.dir.failure replica.alter \
+        helix.levels.migrate";
     /// Parts of `log.retention.ms`, and one of the guards.
     const ELSEWHERE: [&str; 3] = ["log.retention.minutes", "log.retention.hours", "authorizer.class.name"];
 

@@ -81,7 +81,7 @@ async fn until_table(connection: &mut TcpStream, expected: &str) {
 #[tokio::test]
 async fn old_values_go_once_the_cleaner_is_enabled_and_tombstones_after_their_time() {
     let directory = tempfile::tempdir().unwrap();
-    let compact = "log.cleanup.policy=compact";
+    let (compact, enabled) = ("log.cleanup.policy=compact", "log.cleaner.enable=true");
     let (node, mut connection) = start(directory.path(), &[compact, "log.cleaner.enable=false"]).await;
     put(&mut connection, 1000, "abc").await;
     put(&mut connection, 5000, "aBd").await;
@@ -89,7 +89,7 @@ async fn old_values_go_once_the_cleaner_is_enabled_and_tombstones_after_their_ti
     assert_eq!(table(&mut connection).await, "0a 1b 2c 3a 4B 5d 6d 7E");
     node.end().await;
 
-    let (node, mut connection) = start(directory.path(), &[compact]).await;
+    let (node, mut connection) = start(directory.path(), &[compact, enabled]).await;
     until_table(&mut connection, "2c 3a 4B 6d 7E").await;
     for (timestamp, offset) in [(EARLIEST, 0), (LATEST, 8), (0, 2), (1003, 3), (5002, -1), (MAX_TIMESTAMP, 4)]
     {
@@ -98,7 +98,7 @@ async fn old_values_go_once_the_cleaner_is_enabled_and_tombstones_after_their_ti
     node.end().await;
 
     let (node, mut connection) =
-        start(directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
+        start(directory.path(), &[compact, enabled, "log.cleaner.delete.retention.ms=0"]).await;
     until_table(&mut connection, "2c 3a 6d 7E").await;
     put(&mut connection, 6000, "c").await;
     until_table(&mut connection, "3a 6d 8c").await;
@@ -120,8 +120,9 @@ async fn retention_and_clients_delete_the_beginning_of_a_clean_section_and_keep_
     node.end().await;
 
     // The clean section stays when the topic is no longer compacted.
-    for settings in [&[both, "log.retention.check.interval.ms=100"][..], &[]] {
-        let (node, mut connection) = start(directory.path(), settings).await;
+    for policy in [both, "log.cleanup.policy=delete"] {
+        let settings = [policy, "log.retention.ms=604800000", "log.retention.check.interval.ms=100"];
+        let (node, mut connection) = start(directory.path(), &settings).await;
         until_table(&mut connection, "6b 7f").await;
         assert_eq!(list_offset(&mut connection, EARLIEST).await.offset, 5);
         node.end().await;

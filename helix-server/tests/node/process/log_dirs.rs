@@ -141,7 +141,9 @@ async fn a_directory_is_added_filled_emptied_and_removed() {
 async fn stored_directories_open_and_a_missing_one_is_named_everywhere() {
     let server = Server::new();
     server.tar("-xzf");
-    server.start("ab").await.stop();
+    let migrating = Process::start(server.command(&[], "ab").args(["--set", "helix.levels.migrate.to=24"]));
+    server.await_places("ab").await;
+    migrating.stop();
     assert_has(verify(&server.path('a')).ok(), "/b: ");
     assert_has(verify(&server.path('b')).ok(), "only a secondary");
     fs::rename(server.path('b'), server.path('c')).unwrap();
