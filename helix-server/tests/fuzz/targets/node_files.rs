@@ -284,12 +284,15 @@ fn seeds() -> Vec<Vec<u8>> {
         input(EPOCHS, br#"{"topic":"a","topic_id":"00000000-0000-0000-0000-000000000005","groups":{"0":7}}"#),
         input(COMMANDS, &commands),
         input(IMAGE, &[with_length(&machine.checkpoint()), commands.clone()].concat()),
-        input(COMMANDS, &commands().iter().flat_map(|command| with_length(command)).collect::<Vec<_>>()),
+        input(
+            COMMANDS,
+            &extended_commands().iter().flat_map(|command| with_length(command)).collect::<Vec<_>>(),
+        ),
     ]
 }
 
 /// A history with each command of level 10, whose type is private.
-fn commands() -> Vec<Vec<u8>> {
+fn extended_commands() -> Vec<Vec<u8>> {
     let [.., create, _, _, _, _, _, _, BaseCommand::SetLevels(raise), BaseCommand::RegisterNode(node), _] =
         &example_commands()[..]
     else {
