@@ -7,8 +7,8 @@ use crate::target::Target;
 pub(crate) const TARGET: Target = Target { name: "command_input", run, seeds };
 
 fn run(input: &[u8]) {
-    // An import has two buffers of 1 MiB.
-    within(512 * input.len() + (64 << 10) + (2 << 20), || helix_server::commands::fuzzed::read_input(input));
+    // An import has two buffers of 1 MiB, and a third for UTF-16.
+    within(512 * input.len() + (64 << 10) + (3 << 20), || helix_server::commands::fuzzed::read_input(input));
 }
 
 fn seeds() -> Vec<Vec<u8>> {
