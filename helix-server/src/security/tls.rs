@@ -186,7 +186,7 @@ impl TlsIdentity {
     /// Reads the files again. After an error, the earlier ones stay in force. Returns whether they changed.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// If a file can't be read, or its certificates and keys can't be used.
     pub fn reload(&self, now_s: u64) -> Result<bool, TlsError> {
         self.0.reload(now_s)
     }
