@@ -395,8 +395,8 @@ properties! {
     /// cluster raises it by itself; -1 means never. Until then you can downgrade each node to its previous
     /// release.
     "helix.levels.raise.after.ms" => levels_raise_after_ms: i64 = 86_400_000, "ms", Some(-1..=MAX_MS);
-    /// The value 24 allows the migration of data below that feature level, which can't be undone. Without it, a
-    /// node with such data exits.
+    /// The value 24 allows the migration of data below that feature level, which can't be undone. Without it,
+    /// a node with such data exits.
     "helix.levels.migrate.to" => levels_migrate_to: i64 = 0, "", Some(0..=24);
     /// Whether unauthorized requests are denied, or allowed and logged with the command that adds the missing
     /// ACL.

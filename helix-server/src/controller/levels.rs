@@ -89,7 +89,8 @@ fn highest_common(supported: &[SupportedLevels], feature: &str) -> Option<Level>
     supported.iter().map(|supported| supported.of(feature).map(|range| range.max)).min().flatten()
 }
 
-/// Whether the cluster has never had a level or a topic. Then no operator would go back to an earlier release.
+/// Whether the cluster has never had a level or a topic. Then no operator would go back to an earlier
+/// release.
 pub(crate) fn is_unused(image: &ClusterImage) -> bool {
     image.levels().helix() == Level::FIRST && !image.was_allocated(FIRST_PARTITION)
 }

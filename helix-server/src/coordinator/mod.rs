@@ -18,8 +18,8 @@
 //!   (`Coordinators::call_confirmed`). Requests that arrive during a round share the next one. Other calls do not need this: they write before
 //!   they take effect, or return member state that is out of date on arrival anyway.
 //! * The log does not grow without bound. The replicas compact it. Only until they do, the coordinator
-//!   rewrites it: when it exceeds `helix.coordinator.log.bytes` and several times the live state, and no append
-//!   is in flight, the coordinator appends all live state again and moves the start of the log there.
+//!   rewrites it: when it exceeds `helix.coordinator.log.bytes` and several times the live state, and no
+//!   append is in flight, the coordinator appends all live state again and moves the start of the log there.
 
 pub(crate) mod connections;
 mod find;

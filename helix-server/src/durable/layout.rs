@@ -96,8 +96,8 @@ pub enum OpenDataDirError {
 }
 
 impl DataDir {
-    /// Opens and locks a log directory, and creates what is missing. `count` directories share the limit of
-    /// open files.
+    /// Opens and locks a log directory, and creates its missing parts. The directory gets one of `count` equal
+    /// shares of the node's limit on open files.
     ///
     /// # Errors
     /// If it can't be created, written or locked, or if it has data but no state file.

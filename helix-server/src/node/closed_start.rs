@@ -1,5 +1,5 @@
-//! Keeps a registered node closed until its cluster has a feature level at which the node serves. A new cluster
-//! gets that level at once, and any other only with the operator's consent.
+//! Keeps a registered node closed until its cluster has a feature level at which the node serves. A new
+//! cluster gets that level at once, and any other only with the operator's consent.
 //!
 //! A closed node takes part in the metadata group. It has no open partition and no Kafka listener.
 
@@ -31,8 +31,8 @@ pub(super) struct ClosedStart<'a> {
 }
 
 impl ClosedStart<'_> {
-    /// Returns once the shards have been sent an image with a level at which the node serves. The node must be
-    /// registered: metadata from its own disk may have missed a raise.
+    /// Returns once the shards have been sent an image with a level at which the node serves. The node must
+    /// be registered: metadata from its own disk may have missed a raise.
     ///
     /// # Errors
     /// If the cluster needs a migration that the operator has not allowed.

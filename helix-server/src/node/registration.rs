@@ -111,8 +111,8 @@ impl Registration {
         }
     }
 
-    /// Adds what the cluster lacks about a node that may open. Then waits until the shards know the metadata up
-    /// to that point: a replica that has missed a takeover must not get records from clients.
+    /// Adds what the cluster lacks about a node that may open. Then waits until the shards know the metadata
+    /// up to that point: a replica that has missed a takeover must not get records from clients.
     ///
     /// # Errors
     /// If the node is ending.
@@ -212,8 +212,8 @@ impl Registration {
         }
     }
 
-    /// Inherits settings once the other nodes have registered theirs, and registers again once a value that the
-    /// node has kept is altered.
+    /// Inherits settings once the other nodes have registered theirs, and registers again once a value that
+    /// the node has kept is altered.
     pub(super) async fn complete(
         self,
         image: Arc<arc_swap::ArcSwap<ClusterImage>>,

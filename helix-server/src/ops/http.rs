@@ -154,8 +154,8 @@ impl fmt::Debug for HttpState {
     }
 }
 
-/// Serves until `stop` completes and the current requests are answered. `names` has the node's host names, and
-/// `cluster` responds for its cluster.
+/// Serves until `stop` completes and the current requests are answered. `names` has the node's host names,
+/// and `cluster` responds for its cluster.
 ///
 /// # Errors
 /// If the listener fails permanently.

@@ -9,7 +9,8 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use super::lines::{BUFFER_BYTES, MAX_LINE_BYTES};
 use crate::commands::output::Warnings;
 
-/// The input, with UTF-16 turned into UTF-8, and with lines that end in LF or CR LF. It waits for the first line.
+/// The input, with UTF-16 turned into UTF-8, and with lines that end in LF or CR LF. It waits for the first
+/// line.
 pub(super) fn normalised<'a>(
     input: impl Read + 'a,
     warnings: &mut Warnings,

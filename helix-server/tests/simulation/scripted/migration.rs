@@ -1,6 +1,7 @@
 //! Clusters below the lowest level at which nodes serve: old ones that migrate, and new ones.
 //!
-//! The earlier release is this one, limited to a lower level. The tests of stored data have real old directories.
+//! The earlier release is this one, limited to a lower level. The tests of stored data have real old
+//! directories.
 
 use helix_server::ids::NodeId;
 use helix_server::levels::Level;

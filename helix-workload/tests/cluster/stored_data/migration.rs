@@ -1,7 +1,7 @@
 //! Data below the lowest level at which nodes serve.
 //!
-//! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept all
-//! records.
+//! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept
+//! all records.
 
 use std::process::Command;
 

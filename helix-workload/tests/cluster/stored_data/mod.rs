@@ -1,5 +1,5 @@
-//! Opens data from every earlier version, raises it to the newest level, reads it completely, writes more, and
-//! opens it again.
+//! Opens data from every earlier version, raises it to the newest level, reads it completely, writes more,
+//! and opens it again.
 //!
 //! `tests/stored_data/VERSION-NODES.tar.gz` contains the data directories of a cluster with that format
 //! version. To create archives for a new version, set `HELIX_KEEP_STORED=VERSION`: the test of the current
