@@ -39,13 +39,13 @@ impl Store {
     }
 
     async fn cluster(&self) -> Cluster {
-        with_level(Node::alone(&self.settings().each_ref().map(String::as_str))).await
+        serving(Node::alone(&self.settings().each_ref().map(String::as_str))).await
     }
 
     async fn cluster_in(&self, directory: &Path, address: &str) -> Cluster {
         let settings = self.settings();
         let arguments = assignments(&settings.each_ref().map(String::as_str));
-        with_level(Node::start(directory, [address, &free_address()], &arguments)).await
+        serving(Node::start(directory, [address, &free_address()], &arguments)).await
     }
 
     /// The rows of `tier list`.
@@ -86,8 +86,7 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path())
 }
 
-async fn with_level(node: Node) -> Cluster {
-    until("the level", async || node.metric("helix_version_level").await.filter(|it| *it >= 22.0)).await;
+async fn serving(node: Node) -> Cluster {
     node.connect().await;
     Cluster { node }
 }

@@ -1,6 +1,5 @@
 //! Tests what lowers the traffic between racks: leaders in named racks, and the default for two replicas.
 
-use helix_server::levels::Level;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -25,13 +24,11 @@ fn orders() -> TopicName {
     TopicName("orders".into())
 }
 
-/// Nodes 1, 2 and 3 in the racks a, b and c, once all accept the settings.
+/// Nodes 1, 2 and 3 in the racks a, b and c, once all serve.
 pub(crate) async fn start(settings: &[&str]) -> Vec<Cluster> {
     let nodes = Node::cluster(&["a", "b", "c"], settings);
-    let newest = Some(f64::from(Level::NEWEST.0));
     for node in &nodes {
         node.connect().await;
-        until("the level", async || (node.metric("helix_version_level").await == newest).then_some(())).await;
     }
     nodes.into_iter().map(|node| Cluster { node }).collect()
 }

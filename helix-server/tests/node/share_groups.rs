@@ -29,10 +29,7 @@ pub(crate) const RESET: &str = "groups reset-offsets workers --share --topic job
 const CONSUME: &str = "consume jobs --share-group workers";
 
 async fn empty() -> Cluster {
-    let cluster = Cluster::start(&SETTINGS).await;
-    until("the level", async || cluster.node.metric("helix_version_level").await.filter(|it| *it >= 15.0))
-        .await;
-    cluster
+    Cluster::start(&SETTINGS).await
 }
 
 /// Each partition has a record for each word, and the group begins with them.
@@ -374,8 +371,7 @@ async fn a_new_group_begins_at_its_first_fetch_although_its_member_and_its_leade
     };
     let mut nodes = std::collections::BTreeMap::from([0, 1, 2].map(|id| (id, start(id))));
     for it in nodes.values() {
-        until("the level", async || it.node.metric("helix_version_level").await.filter(|it| *it >= 18.0))
-            .await;
+        it.node.connect().await;
     }
     nodes[&0].run("topics create jobs -r 3").ok();
     nodes[&0].run_with("produce jobs", "before").ok();

@@ -4,7 +4,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use helix_server::levels::Level;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::records::Record;
@@ -56,13 +55,6 @@ impl Store {
     }
 }
 
-async fn alone(settings: &[&str]) -> Cluster {
-    let (one, newest) = (Cluster::start(settings).await, f64::from(Level::NEWEST.0));
-    until("the level", async || one.node.metric("helix_version_level").await.filter(|it| *it == newest))
-        .await;
-    one
-}
-
 fn id(one: &Cluster) -> String {
     one.run("cluster --json").json()["cluster_id"].as_str().unwrap().to_owned()
 }
@@ -92,7 +84,7 @@ async fn produce(leader: &Cluster, bytes: usize) {
 
 #[tokio::test]
 async fn the_setting_needs_a_store_but_can_always_be_off() {
-    let one = alone(&[]).await;
+    let one = Cluster::start(&[]).await;
     one.run(&format!("topics create orders --config {OFF}")).ok();
     for command in ["create other", "alter orders"] {
         assert_has(one.run(&format!("topics {command} --config {ON}")).failure(), "--remote-store");
@@ -103,7 +95,7 @@ async fn the_setting_needs_a_store_but_can_always_be_off() {
 #[tokio::test]
 async fn a_compacted_topic_may_have_the_setting_and_an_internal_one_may_not() {
     let store = Store::new();
-    let one = alone(&store.settings()).await;
+    let one = Cluster::start(&store.settings()).await;
     one.run(&format!("topics create table --config cleanup.policy=compact --config {ON}")).ok();
     for setting in [OFF, ON] {
         one.run(&format!("topics alter table --config {setting}")).ok();
@@ -118,7 +110,7 @@ async fn a_compacted_topic_may_have_the_setting_and_an_internal_one_may_not() {
 #[tokio::test]
 async fn a_cluster_without_a_store_restores_such_a_topic() {
     let (store, backup) = (Store::new(), Store::new());
-    let (source, restored) = (alone(&store.settings()).await, alone(&[]).await);
+    let (source, restored) = (Cluster::start(&store.settings()).await, Cluster::start(&[]).await);
     source.run(&format!("topics create orders --config {ON}")).ok();
     source.run_with("produce orders", "first").ok();
     source.run(&format!("backup run {} --once", backup.url)).ok();
@@ -133,7 +125,7 @@ async fn a_cluster_without_a_store_restores_such_a_topic() {
 #[tokio::test]
 async fn only_its_cluster_and_the_owner_of_its_history_delete_a_shared_object() {
     let store = Store::new();
-    let (lost, heir) = (alone(&store.settings()).await, alone(&store.settings()).await);
+    let (lost, heir) = (Cluster::start(&store.settings()).await, Cluster::start(&store.settings()).await);
     let ([lost_id, heir_id], url) = ([&lost, &heir].map(id), &store.url);
     lost.run("topics create clicks --config remote.storage.enable=true --config segment.ms=1").ok();
     lost.run_with("produce clicks", "a").ok();
@@ -154,7 +146,7 @@ async fn only_its_cluster_and_the_owner_of_its_history_delete_a_shared_object() 
     until_deleted(&left).await;
 
     // A cluster that may delete no history any more still deletes its shared objects.
-    let next = alone(&store.settings()).await;
+    let next = Cluster::start(&store.settings()).await;
     next.run(&format!("tier take-over {url} --cluster {heir_id} --override-owner {heir_id} --yes")).ok();
     until_deleted(&store.plant(&heir_id)).await;
     end(vec![heir, next]).await;

@@ -15,7 +15,6 @@ async fn started(properties: &str) -> Server {
     if properties == OPEN {
         server.write("client", "");
     }
-    until("the level", async || server.metric("helix_version_level").await.filter(|it| *it >= 18.0)).await;
     server
 }
 

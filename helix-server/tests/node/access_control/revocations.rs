@@ -17,7 +17,6 @@ const JOIN: &str = "--allow-principal bob --operation Read --group workers";
 /// `bob` may read the empty topic `jobs` in the share group `workers`.
 async fn with_bob(more: &str) -> Server {
     let server = Server::started(&format!("{LOGINS}{RIGHTS}{}\n{more}", SETTINGS.join("\n"))).await;
-    until("the level", async || server.metric("helix_version_level").await.filter(|it| *it >= 15.0)).await;
     server.run_with("users set bob", "bob\n").ok();
     for line in [
         "topics create jobs",

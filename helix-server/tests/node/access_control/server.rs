@@ -103,14 +103,10 @@ impl Server {
         self.process = Some(Process::start(&mut self.program("--config node.properties")));
     }
 
-    /// The same, until the node serves clients and can store users, ACLs and quotas.
+    /// The same, until the node serves clients.
     pub(crate) async fn start(&mut self, properties: &str) {
         self.launch(properties);
         self.logs("ready: Kafka").await;
-        until("the feature level", async || {
-            self.metric("helix_version_level").await.filter(|level| *level >= 4.0)
-        })
-        .await;
     }
 
     pub(crate) async fn metric(&self, name: &str) -> Option<f64> {

@@ -19,10 +19,6 @@ impl Grown {
     async fn new(settings: &[&str]) -> Self {
         let (nodes, addresses) = Node::cluster_at(&["a"; 3], settings);
         for node in &nodes {
-            until("the level", async || {
-                node.metric("helix_version_level").await.filter(|level| *level > 1.0)
-            })
-            .await;
             node.connect().await;
         }
         let (nodes, peers) = (

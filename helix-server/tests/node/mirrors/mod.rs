@@ -35,10 +35,8 @@ struct Pair {
     helix: Cluster,
 }
 
-/// Waits until the node has the level with mirrors.
+/// Waits until the node serves.
 async fn ready(node: Node) -> Cluster {
-    until("the level", async || node.metric("helix_version_level").await.filter(|level| *level >= 12.0))
-        .await;
     node.connect().await;
     Cluster { node }
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::client::Client;
 use crate::support::http::get;
-use crate::support::node::{connect, free_address, metric_of, until};
+use crate::support::node::{connect, free_address, until};
 use crate::support::process::{Process, program};
 
 /// The ends of a link, the lower id first.
@@ -113,9 +113,6 @@ impl Cluster {
         }
         for node in &nodes {
             until("a ready node", async || node.is_ready().await?.then_some(())).await;
-            let level =
-                async || metric_of(&node.http, "helix_version_level").await.filter(|level| *level >= 4.0);
-            until("the feature level", level).await;
         }
         Self { nodes, cut, files }
     }

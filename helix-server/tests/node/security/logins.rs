@@ -377,12 +377,6 @@ async fn clients_may_do_what_acls_allow() {
     assert_eq!(metadata(&mut admin, None).await, [of("orders", 0)], "the missing topic was not created");
     assert_eq!(fetch(&mut alice, (0, -1), Some("orders")).await.1, [DENIED]);
 
-    // The ACLs need a feature level, which a new cluster reaches by itself.
-    until("the level for ACLs", async || {
-        let level = authorized.node.metric("helix_version_level").await?;
-        (level >= 3.0).then_some(())
-    })
-    .await;
     change_acl(&mut admin, true, READ, "ord").await;
     assert_eq!(metadata(&mut alice, None).await, [of("orders", 0)]);
     let (session, codes) = fetch(&mut alice, (0, 0), Some("orders")).await;
