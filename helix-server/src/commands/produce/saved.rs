@@ -3,8 +3,7 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use encoding_rs::{Encoding, UTF_8};
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 use super::lines::{BUFFER_BYTES, MAX_LINE_BYTES};
 use crate::commands::output::Warnings;
@@ -48,22 +47,36 @@ fn decoded<'a>(input: BufReader<impl Read + 'a>) -> io::Result<Box<dyn Read + 'a
     let Some((encoding, _)) = Encoding::for_bom(input.buffer()).filter(|(it, _)| *it != UTF_8) else {
         return Ok(Box::new(input));
     };
-    let buffer = vec![0; BUFFER_BYTES];
-    let decoder =
-        DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build_with_buffer(input, buffer)?;
-    Ok(Box::new(Lossless(decoder)))
+    let decoder = Some(encoding.new_decoder_with_bom_removal());
+    Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, Lossless { input, decoder })))
 }
 
-/// Fails where the decoder has replaced invalid bytes.
-struct Lossless<R>(R);
+/// Decodes a stream, and fails at invalid bytes. `encoding_rs_io` would replace them without a sign.
+struct Lossless<R> {
+    input: R,
+    /// `None` after the end of the input.
+    decoder: Option<Decoder>,
+}
 
-impl<R: Read> Read for Lossless<R> {
+impl<R: BufRead> Read for Lossless<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(out)?;
-        match memchr::memmem::find(&out[..count], "\u{FFFD}".as_bytes()) {
-            Some(_) => Err(unreadable("its UTF-16 has an invalid character or U+FFFD")),
-            None => Ok(count),
+        assert!(out.len() >= char::MAX_LEN_UTF8, "the buffer has room for a character");
+        while let Some(decoder) = &mut self.decoder {
+            let bytes = self.input.fill_buf()?;
+            let is_last = bytes.is_empty();
+            let (result, read, written) = decoder.decode_to_utf8_without_replacement(bytes, out, is_last);
+            if let DecoderResult::Malformed(..) = result {
+                return Err(unreadable("its UTF-16 has an invalid character"));
+            }
+            self.input.consume(read);
+            if is_last {
+                self.decoder = None;
+            }
+            if written > 0 {
+                return Ok(written);
+            }
         }
+        Ok(0)
     }
 }
 
@@ -84,9 +97,9 @@ mod tests {
     #[test]
     fn utf_16_is_read_wherever_it_is_split() {
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes = Vec::from_iter("\u{FEFF}ä\r😀\r".encode_utf16().flat_map(unit));
+            let bytes = Vec::from_iter("\u{FEFF}ä\r😀\u{FFFD}\r".encode_utf16().flat_map(unit));
             for at in 2..bytes.len() {
-                assert_eq!(read(&bytes[..at], &bytes[at..]).unwrap(), "ä\n😀\n".as_bytes());
+                assert_eq!(read(&bytes[..at], &bytes[at..]).unwrap(), "ä\n😀\u{FFFD}\n".as_bytes());
             }
             assert!(read(&bytes[..8], b"").is_err() && read(&bytes[..3], b"").is_err());
             assert_eq!(read(&bytes[..2], b"").unwrap(), b"");
