@@ -31,11 +31,11 @@ jobs:
           - licences
           - msrv
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The scripts get Python, Node.js and SeaweedFS through it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: scripts/test ${{ matrix.stages }}
 
   # These stages install Debian's packages, and some create namespaces.
@@ -55,7 +55,7 @@ jobs:
       # Without an init process, a stopped node would remain as a zombie.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The upgrade builds the last release from the history.
           fetch-depth: 0
@@ -63,5 +63,5 @@ jobs:
       # The clone belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # The scripts get Python, Node.js, Java, Maven and Compose through it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: scripts/test ${{ matrix.stages }}
