@@ -16,7 +16,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use crate::program::{Ran, run};
 use crate::support::authority::{Authority, write_certificate};
 use crate::support::logins::scram;
-use crate::support::node::{call, free_address, metric_over, response, until, within};
+use crate::support::node::{call, free_address, metric_over, response, within};
 use crate::support::process::{Process, program};
 use crate::support::requests::{encoded, framed};
 
