@@ -7,7 +7,6 @@ use serde::Serialize;
 use super::words::{plural, sentence_case, span};
 use crate::ids::NodeId;
 use crate::ops::journal::{Event, Happening};
-use crate::security::acl::{Operation, Permission};
 use crate::security::principal::Principal;
 
 /// Equal events within this time appear once, as those of a request that a client has repeated.
@@ -94,13 +93,10 @@ pub(super) fn rows(events: Vec<Event>, with_changes: bool, sees_topic: impl Fn(&
     rows
 }
 
-/// A field of the audit log. Earlier releases send Kafka's numbers for the parts of an ACL.
+/// A field of the audit log.
 fn detail(name: &str, value: &str) -> String {
-    let code = value.parse().unwrap_or(-1);
-    match (name, Operation::of_code(code), Permission::of_code(code)) {
-        ("operation", Some(operation), _) => format!("operation: {operation:?}"),
-        ("permission", _, Some(permission)) => format!("permission: {permission:?}"),
-        ("of" | "changed", ..) => value.to_owned(),
+    match name {
+        "of" | "changed" => value.to_owned(),
         _ => format!("{}: {value}", name.replace('_', " ")),
     }
 }
@@ -122,7 +118,7 @@ mod tests {
     #[test]
     fn an_outage_appears_once_and_changes_only_for_administrators() {
         let event = |seconds: i64, node, what| Event { at_ms: 1000 * seconds, node: NodeId(node), what };
-        let details = vec![("operation".to_owned(), "3".to_owned())];
+        let details = vec![("operation".to_owned(), "Read".to_owned())];
         let [action, user, host] = ["ACL created", "ann", "::1"].map(str::to_owned);
         let events = vec![
             event(1, 1, Happening::Down(NodeId(3))),

@@ -14,8 +14,6 @@ pub(crate) type Outages = BTreeMap<NodeId, Duration>;
 /// Why healing does not begin. A large outage is likely to end, and the rest may not hold its data.
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(crate) enum Restraint {
-    #[error("healing needs feature level 10")]
-    Level,
     #[error("healing is off")]
     Off,
     #[error("no healing while more than a third of the nodes are down")]
@@ -41,7 +39,6 @@ pub(crate) fn check(
             && image.in_rack_of(*node, &lost) == image.in_rack_of(*node, &all).max(2)
     };
     match after.saturating_sub(down.get(&node).copied().unwrap_or_default()) {
-        _ if !image.has_intents() => Err(Restraint::Level),
         _ if 3 * lost.len() > all.len() => Err(Restraint::ManyNodes),
         _ if lost.iter().any(takes_rack) => Err(Restraint::Rack),
         left if left.is_zero() || image.is_dead(node) => Ok(()),

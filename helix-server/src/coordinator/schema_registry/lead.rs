@@ -12,7 +12,6 @@ use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, 
 use crate::coordinator::subjects::machine::{Call, Revision};
 use crate::coordinator::subjects::question::{Decision, Parsed, Rights};
 use crate::coordinator::subjects::routes::{self, Work};
-use crate::schemas::Client;
 use crate::schemas::rest::RestResponse;
 use crate::security::acl::Operation;
 
@@ -34,7 +33,7 @@ impl SchemaRegistry {
         }
         let (path, bytes) =
             (request.path.clone(), OVERHEAD_BYTES + 32 * request.path.len() + 3 * request.body.len());
-        let request = Arc::new(Parsed::new(request.sent_by(Client::UNTOLD)).ok()?);
+        let request = Arc::new(Parsed::new(request).ok()?);
         let work = routes::work_of(&request);
         let _memory = if work == Work::Quick { None } else { Some(self.requests.try_acquire(bytes)?) };
         let audit = || {

@@ -31,6 +31,7 @@ impl SchemaRegistry {
             Some(known) if now < known.asked_at + FRESH_TIME => return Some(BTreeSet::new()),
             known => known.map(|it| it.asked_at = now).is_some(),
         };
+        // Without the parameter, 0.4.0 leaves out the GUIDs.
         let request = RestRequest::get(format_args!("/helix/ids/{}?guids=true", encoded(&subject)));
         let until = if were_valid { until.min(now + REFRESH_TIME) } else { until };
         let Ok(Ok(valid)) = timeout_at(until, self.ask(Sender::Node, request)).await.map(|it| it.read())

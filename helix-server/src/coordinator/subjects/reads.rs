@@ -175,7 +175,5 @@ fn descriptor(it: &Question<'_>, stored: &Stored) -> Outcome<String> {
 /// What a topic with validation accepts: the ids of its subject in any context, and their GUIDs.
 pub(super) fn valid_ids(it: &Question<'_>, subject: &str) -> Outcome<Decision> {
     let all = it.state.versions(subject, false).chain(it.state.namesakes(subject).filter(|one| !one.deleted));
-    // Earlier releases take only numbers.
-    let guids = |one: &Stored| if it.request.flag("guids") { one.guids.clone() } else { Vec::new() };
-    it.request.page(all.flat_map(|one| guids(one).into_iter().map(|it| json!(it)).chain([json!(one.id)])))
+    it.request.page(all.flat_map(|one| one.guids.iter().map(|it| json!(it)).chain([json!(one.id)])))
 }

@@ -15,21 +15,16 @@ pub(crate) enum Client {
     JavaScript,
     /// It prints fields first, so its text doesn't tell where the entries are that it counts.
     Go,
-    /// A node of an earlier release has forwarded the request.
-    Untold,
     Other,
 }
 
 impl Client {
-    pub(crate) const UNTOLD: &str = "(untold)";
-
     /// By the header `Confluent-Client-Version`, or else `User-Agent`.
     pub(crate) fn named(header: &str) -> Self {
         match header.split('/').next().unwrap_or_default().to_lowercase().as_str() {
             "java" | "apache-httpclient" => Self::Java,
             "javascript" | "axios" => Self::JavaScript,
             "go" | "go-http-client" => Self::Go,
-            Self::UNTOLD => Self::Untold,
             _ => Self::Other,
         }
     }
@@ -48,7 +43,6 @@ impl Counted {
     /// `None` if that can't be known.
     pub(super) fn by(client: Client, normalizes: bool, is_descriptor: bool, file: &Indexes) -> Option<Self> {
         Some(match client {
-            Client::Untold if is_descriptor => return None,
             Client::JavaScript if is_descriptor => Self::Groups,
             _ if is_descriptor => Self::All,
             _ if file.spells_entries && !normalizes => Self::All,
@@ -57,7 +51,7 @@ impl Counted {
             Client::Java | Client::JavaScript => Self::Nothing,
             Client::Other if normalizes => Self::Nothing,
             Client::Other => Self::All,
-            Client::Go | Client::Untold => return None,
+            Client::Go => return None,
         })
     }
 }
