@@ -6,17 +6,17 @@ use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, SpecialCodes, Termios, tcgetattr, tcsetattr,
 };
 
+use crate::text_file;
+
 /// Reads the new password of a user: the first line of standard input. On a terminal it has to be typed
 /// twice, because nobody sees it.
 ///
 /// # Errors
 /// If standard input can't be read, or the user gives up.
 pub fn ask_new(user: &str) -> io::Result<String> {
-    let mut input = io::stdin().lock();
+    let input = io::stdin().lock();
     if !input.is_terminal() {
-        let mut line = String::new();
-        input.read_line(&mut line)?;
-        return Ok(line.trim_end_matches(['\r', '\n']).to_owned());
+        return text_file::read_exact_line(input);
     }
     let mut terminal = SilentTerminal::new(input)?;
     let password = terminal.ask(&format!("Password of {user}: "))?;

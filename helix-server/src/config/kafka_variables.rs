@@ -5,6 +5,7 @@ use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::note::Note;
 use super::{access, inert};
+use crate::text_file;
 
 /// Bitnami's names that are no properties.
 const ALIASES: [(&str, &str); 4] = [
@@ -40,7 +41,7 @@ fn read_password(file: &str) -> std::io::Result<String> {
     if file.contains("..") {
         return Err(std::io::ErrorKind::InvalidFilename.into());
     }
-    std::fs::read_to_string(format!("{SECRETS}/{file}"))
+    text_file::read_exact(format!("{SECRETS}/{file}").as_ref())
 }
 
 fn is_property(name: &str) -> bool {
