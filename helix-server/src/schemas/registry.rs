@@ -500,10 +500,13 @@ impl Cache {
 
 /// URLs resolve `.` and `..`, even encoded, so a request for such a subject would go to another resource.
 fn address(base: &RegistryUrl, path_and_query: &str) -> Result<String, String> {
-    let path = path_and_query.split_once('?').map_or(path_and_query, |(path, _)| path);
+    let url = format!("{base}{path_and_query}");
+    let path = url.split_once('?').map_or(&*url, |(path, _)| path);
     match path.split('/').any(|part| matches!(part, "." | "..")) {
-        true => Err("the names `.` and `..` can't be part of a URL: use another name".to_owned()),
-        false => Ok(format!("{base}{path_and_query}")),
+        true => Err("the names `.` and `..` can't be part of a URL: use another name, or leave out \
+                     `/contexts/.`"
+            .to_owned()),
+        false => Ok(url),
     }
 }
 

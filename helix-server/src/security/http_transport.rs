@@ -81,7 +81,8 @@ pub(crate) struct Limits {
 pub(crate) fn builder(authorities: &[CertificateDer<'static>]) -> ClientBuilder {
     let verifier = Truststore::of_readable(authorities.iter().cloned()).for_servers_with_system();
     let builder = Client::builder().no_proxy().redirect(Policy::none()).referer(false).user_agent("helix");
-    builder.tls_backend_preconfigured(tls_config(verifier))
+    // `Limits` says how long a server may take no bytes.
+    builder.tcp_user_timeout(None).tls_backend_preconfigured(tls_config(verifier))
 }
 
 /// TLS without a client certificate, in which `verifier` checks each connection.
