@@ -22,6 +22,7 @@ use super::{
     Console, access, assets, changes, configs, groups, history, messages, overview, quotas, recovery, resets,
     subject_changes, subjects, topics, writing,
 };
+use crate::controller::migration;
 use crate::ids::NodeId;
 use crate::ops::http::{Caller, Origin};
 use crate::security::principal::Principal;
@@ -114,7 +115,12 @@ impl Console {
             return welcome.map(Answer::into_response);
         }
         let services = self.services()?;
-        // The overview explains why a node does not catch up.
+        // The overview explains why a node is closed, or does not catch up.
+        if call != "overview" && migration::is_needed(&services.broker.image(), &self.config) {
+            return Err(Refusal::unavailable(
+                "this node has opened no partition, because its data waits for a migration: see the overview",
+            ));
+        }
         if user.is_some() && call != "overview" && !self.has_caught_up.load(Ordering::Acquire) {
             return Err(Refusal::unavailable(
                 "this node can't check your ACLs before it has caught up with its cluster: use another node",

@@ -1,6 +1,7 @@
 //! Tests the console over HTTP, on whole nodes: what it shows, who may ask, and what it refuses.
 
 mod changes;
+mod closed;
 mod consumer_groups;
 mod limits;
 mod paging;
