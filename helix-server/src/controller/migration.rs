@@ -2,7 +2,10 @@
 //!
 //! A migration rewrites no record. It is one `SetLevels` command, so a crash leaves either level.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
+
+use serde::{Deserialize, Serialize};
 
 use super::commands::{BaseCommand, ConfigChange, ConfigOperation, ConfigSubject};
 use super::image::{ClusterImage, TopicImage};
@@ -16,9 +19,27 @@ use crate::security::host;
 /// The property with which the operator allows a migration.
 pub(crate) const CONSENT: &str = "helix.levels.migrate.to";
 /// The topic configuration that keeps compaction from beginning.
-pub(crate) const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 /// A message names this many topics or ACLs.
 const MAX_NAMED: usize = 20;
+
+/// What a node says about a migration. Every node is asked, because their configurations may differ.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Consent {
+    /// The level that its operator has allowed.
+    pub(crate) level: Option<Level>,
+    /// Whether it compacts the topics that have no `cleanup.policy` of their own.
+    pub(crate) compacts_by_default: bool,
+}
+
+impl Consent {
+    pub(crate) fn of(broker: &BrokerConfig) -> Self {
+        Self {
+            level: u16::try_from(broker.levels_migrate_to).ok().filter(|level| *level > 0).map(Level),
+            compacts_by_default: TopicConfig::resolve(&BTreeMap::new(), broker).compacts,
+        }
+    }
+}
 
 /// Whether the cluster has stored something at a level at which this node doesn't serve.
 pub(crate) fn is_needed(image: &ClusterImage, config: &ServerConfig) -> bool {
@@ -27,19 +48,37 @@ pub(crate) fn is_needed(image: &ClusterImage, config: &ServerConfig) -> bool {
 
 /// Whether the operator has named the level. A consent for another level doesn't count.
 pub(crate) fn is_allowed(config: &ServerConfig) -> bool {
-    config.broker.levels_migrate_to == i64::from(config.levels.lowest_served().0)
+    Consent::of(&config.broker).level == Some(config.levels.lowest_served())
 }
 
 /// The topics that would lose their old values: below level 6, `cleanup.policy=compact` has kept all records.
-pub(crate) fn topics_at_risk<'a>(image: &'a ClusterImage, broker: &BrokerConfig) -> Vec<&'a TopicImage> {
+pub(crate) fn topics_at_risk<'a>(
+    image: &'a ClusterImage,
+    broker: &BrokerConfig,
+    others_compact_by_default: bool,
+) -> Vec<&'a TopicImage> {
     if image.levels().helix() >= Level::COMPACTION {
         return Vec::new();
     }
     let is_at_risk = |topic: &&TopicImage| {
-        let config = TopicConfig::resolve(&topic.configs, broker);
-        !internal_topics::is_internal(topic) && config.compacts && config.compaction.min_lag_ms < i64::MAX
+        let compacts = TopicConfig::resolve(&topic.configs, broker).compacts
+            || (others_compact_by_default && !topic.configs.contains_key("cleanup.policy"));
+        compacts && topic.configs.get(COMPACTION_LAG) != Some(&i64::MAX.to_string())
     };
-    image.topics().map(|topic| &**topic).filter(is_at_risk).collect()
+    topics_of_users(image).filter(is_at_risk).collect()
+}
+
+/// The topics that may be above their `retention.bytes`: below level 5, only whole files of the log went.
+fn topics_with_size_limit<'a>(image: &'a ClusterImage, broker: &BrokerConfig) -> Vec<&'a TopicImage> {
+    if image.levels().helix() >= Level::TAKEOVERS {
+        return Vec::new();
+    }
+    let has_limit = |topic: &&TopicImage| TopicConfig::resolve(&topic.configs, broker).retention_bytes >= 0;
+    topics_of_users(image).filter(has_limit).collect()
+}
+
+fn topics_of_users(image: &ClusterImage) -> impl Iterator<Item = &TopicImage> {
+    image.topics().map(|topic| &**topic).filter(|topic| !internal_topics::is_internal(topic))
 }
 
 /// The command that keeps all records of a compacted topic, until the operator undoes it.
@@ -50,6 +89,19 @@ pub(crate) fn postpone_compaction(topic: &TopicImage) -> BaseCommand {
         replace: false,
         values: [(COMPACTION_LAG.to_owned(), forever)].into(),
     })
+}
+
+/// Tells the operator how to undo [`postpone_compaction`]. The topic's own lag returns with that.
+pub(crate) fn advice_after_postponing(topic: &TopicImage) -> String {
+    let name = &topic.name;
+    let undo = match topic.configs.get(COMPACTION_LAG) {
+        Some(own_ms) => format!("set --topic {name} {COMPACTION_LAG}={own_ms}"),
+        None => format!("unset --topic {name} {COMPACTION_LAG}"),
+    };
+    format!(
+        "topic {name} gets the largest {COMPACTION_LAG}, so that it keeps its old values. To compact it, run \
+         `helix-server configs {undo}` after the migration"
+    )
 }
 
 /// The Deny ACLs for ranges of hosts, which have no effect below level 18.
@@ -67,13 +119,25 @@ pub(crate) fn refusal(image: &ClusterImage, broker: &BrokerConfig, to: Level) ->
          - Or stop all nodes, copy their data directories, and start all of them with {CONSENT}={to}.",
         image.levels().helix()
     );
-    let topics = topics_at_risk(image, broker);
+    let topics = topics_at_risk(image, broker, false);
     if !topics.is_empty() {
-        let names = name_some(&topics, |topic| topic.name.clone());
+        let names = name_some(&topics, |topic| match topic.configs.get(COMPACTION_LAG) {
+            Some(own_ms) => format!("{} (now {COMPACTION_LAG}={own_ms})", topic.name),
+            None => topic.name.clone(),
+        });
         let _cannot_fail = write!(
             text,
             "\nThese topics have kept their old values despite cleanup.policy=compact: {names}. The first way \
              compacts them. The second gives them the largest {COMPACTION_LAG}."
+        );
+    }
+    let limited = topics_with_size_limit(image, broker);
+    if !limited.is_empty() {
+        let names = name_some(&limited, |topic| topic.name.clone());
+        let _cannot_fail = write!(
+            text,
+            "\nThese topics may have kept more than their retention.bytes, and are then cut to it: {names}. To \
+             keep those records, raise the limit with the earlier release."
         );
     }
     let denials = waiting_denials(image);
@@ -122,6 +186,8 @@ mod tests {
     use super::*;
     use crate::controller::access::AclChange;
     use crate::controller::commands::LevelChange;
+    use crate::controller::image::tests::topic;
+    use crate::controller::registration::tests::node;
     use crate::levels::HELIX_VERSION;
     use crate::security::acl::{Operation, PatternKind, ResourceKind};
 
@@ -140,6 +206,48 @@ mod tests {
             operation: Operation::Read,
             permission,
         }
+    }
+
+    fn with_topics(level: u16, topics: &[(&str, &[(&str, &str)])]) -> ClusterImage {
+        let mut image = ClusterImage::empty();
+        image.apply(node(1, 100, 1, Level::NEWEST)).unwrap();
+        raise(&mut image, level);
+        for (name, configs) in topics {
+            let BaseCommand::CreateTopic(mut new) = topic(name, 1, 1) else { unreachable!() };
+            new.configs = configs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
+            image.apply(BaseCommand::CreateTopic(new)).unwrap();
+        }
+        image
+    }
+
+    #[test]
+    fn the_default_policy_of_another_node_counts_for_topics_without_their_own() {
+        let (compact, delete) = (("cleanup.policy", "compact"), ("cleanup.policy", "delete"));
+        let image = with_topics(4, &[("a", &[compact]), ("b", &[delete]), ("c", &[])]);
+        let names = |others_compact| {
+            let topics = topics_at_risk(&image, &BrokerConfig::default(), others_compact);
+            Vec::from_iter(topics.iter().map(|it| it.name.as_str())).join(" ")
+        };
+        assert_eq!([names(false), names(true)], ["a", "a c"]);
+    }
+
+    #[test]
+    fn a_topic_gets_its_own_lag_back() {
+        let image = with_topics(4, &[("a", &[("cleanup.policy", "compact"), (COMPACTION_LAG, "5000")])]);
+        let advice = advice_after_postponing(image.topic_named("a").unwrap());
+        assert!(advice.contains("configs set --topic a min.compaction.lag.ms=5000`"), "{advice}");
+        let text = refusal(&image, &BrokerConfig::default(), Level(24));
+        assert!(text.contains("a (now min.compaction.lag.ms=5000)"), "{text}");
+    }
+
+    #[test]
+    fn the_refusal_names_the_topics_whose_size_limit_becomes_exact() {
+        let text = |level| {
+            let image = with_topics(level, &[("a", &[("retention.bytes", "9")]), ("b", &[])]);
+            refusal(&image, &BrokerConfig::default(), Level(24))
+        };
+        assert!(text(4).contains("cut to it: a."), "{}", text(4));
+        assert!(!text(5).contains("retention.bytes"), "{}", text(5));
     }
 
     #[test]

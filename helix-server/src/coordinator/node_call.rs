@@ -22,8 +22,8 @@ use crate::broker::Broker;
 use crate::broker::node_calls::RESPONSE_TIMEOUT;
 use crate::broker::returns::Returns;
 use crate::broker::usage::{RemoteUsage, Usage};
-use crate::controller::recovery_rules::Readings;
-use crate::controller::recovery_rules::Survey;
+use crate::controller::migration::Consent;
+use crate::controller::recovery_rules::{Readings, Survey};
 use crate::ids::NodeId;
 use crate::ops::force_election::Forced;
 use crate::ops::journal::{Excerpt, RackRates, Stall};
@@ -111,6 +111,8 @@ pub(crate) enum NodeCall {
     Readings(BTreeSet<GroupId>, Returns<Readings>),
     /// Asks whether the node has served without a break since it lost this one.
     HasOutlasted(NodeId, Returns<bool>),
+    /// Asks whether the node may migrate data of an earlier feature level.
+    Consent(Returns<Consent>),
 }
 
 /// What a node asks another one for the console.
@@ -170,6 +172,7 @@ impl NodeCall {
             | Self::BugReport(_) => Protocol::OLDEST,
             Self::Fates(..) => Protocol::SAFE_DEFAULTS,
             Self::Readings(..) | Self::HasOutlasted(..) => Protocol::GAPS,
+            Self::Consent(_) => Protocol::MIGRATION,
         }
     }
 }
@@ -290,6 +293,10 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn has_outlasted(self, other: NodeId, limit: Duration) -> Option<bool> {
         Self { timeout: limit, ..self }.ask(|it| NodeCall::HasOutlasted(other, it)).await
+    }
+
+    pub(crate) async fn consent(self) -> Option<Consent> {
+        self.ask(NodeCall::Consent).await
     }
 
     pub(crate) async fn readings(self, partitions: BTreeSet<GroupId>, limit: Duration) -> Option<Readings> {

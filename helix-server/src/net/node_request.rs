@@ -8,6 +8,7 @@ use super::unread;
 use crate::api::Services;
 use crate::api::access_warnings;
 use crate::broker::user_calls::Caller;
+use crate::controller::migration::Consent;
 use crate::coordinator::markers;
 use crate::coordinator::node_call::{NodeCall, probe_payload};
 use crate::coordinator::transactions::call::Origin;
@@ -94,6 +95,7 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             returns.encode(&services.transactions.fates_here(&partition, overdue).await)
         }
         NodeCall::Survey(returns) => returns.encode(&survey::of_this_node(&services.broker).await),
+        NodeCall::Consent(returns) => returns.encode(&Consent::of(&services.broker.config())),
         NodeCall::HasOutlasted(other, returns) => {
             returns.encode(&recovery::removal::has_outlasted(&services.broker, other))
         }

@@ -12,12 +12,15 @@ use tracing::{info, warn};
 use super::engine::Engine;
 use super::parts::{NodeError, Parts};
 use super::raise_levels::SUBMIT_TIMEOUT;
-use crate::controller::commands::{BaseCommand, CommandError, LevelChange, METADATA_GROUP};
-use crate::controller::image::ClusterImage;
-use crate::controller::migration::COMPACTION_LAG;
+use crate::broker::Broker;
+use crate::controller::commands::{BaseCommand, LevelChange, METADATA_GROUP};
+use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::migration::{CONSENT, Consent};
 use crate::controller::{levels, migration};
-use crate::durable::founded::FoundedCluster;
-use crate::levels::{HELIX_VERSION, Levels};
+use crate::coordinator::node_call::Callee;
+use crate::ids::NodeId;
+use crate::levels::{HELIX_VERSION, Level, Levels};
+use crate::peers::hello::Protocol;
 
 /// Time between two looks at the connections, and the pause after a failed command.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,7 +30,7 @@ const FOUNDERS_PATIENCE: Duration = Duration::from_secs(10);
 pub(super) struct ClosedStart<'a> {
     pub(super) parts: &'a Parts,
     pub(super) engine: &'a Engine,
-    pub(super) founded: &'a FoundedCluster,
+    pub(super) broker: &'a Broker,
 }
 
 impl ClosedStart<'_> {
@@ -63,12 +66,12 @@ impl ClosedStart<'_> {
     /// Founders that run 0.4.0 serve at level 1, so even a new cluster may have topics.
     fn has_just_founded(&self) -> bool {
         let me = &self.engine.me;
-        me.incarnation == Incarnation(1) && self.founded.has_replica(me.replica)
+        me.incarnation == Incarnation(1) && self.broker.parts.founded.has_replica(me.replica)
     }
 
     /// The leader of the metadata gives a new cluster the highest levels that its connected founders support.
     async fn begin_cluster(&self, image: &ClusterImage, is_overdue: bool) {
-        let nodes = levels::nodes(self.founded, image);
+        let nodes = levels::nodes(&self.broker.parts.founded, image);
         if let Some(late) = nodes.iter().find(|node| image.broker(**node).is_none())
             && (!is_overdue || planted("new-cluster-needs-all"))
         {
@@ -84,47 +87,64 @@ impl ClosedStart<'_> {
 
     /// Any node with the operator's consent does this, because the leader may run 0.4.0.
     async fn migrate(&self, image: &ClusterImage) {
-        if self.postpone_compaction(image).await {
-            return;
-        }
         let level = self.parts.config.levels.lowest_served();
+        let nodes = levels::nodes(&self.broker.parts.founded, image);
+        let consents = match self.ask_for_consents(&nodes, level).await {
+            Ok(consents) => consents,
+            Err(node) => {
+                return self.show(format!(
+                    "the migration to feature level {level} waits for node {node}: start it with this release and \
+                     {CONSENT}={level}. If its disk is lost, start it with an empty data directory"
+                ));
+            }
+        };
         let levels = Levels::from_iter([(HELIX_VERSION, level)]);
-        let supported_by = |node| self.engine.cluster.supported_by(node);
-        match levels::check(image, &levels::nodes(self.founded, image), &levels, supported_by) {
-            Ok(()) => self.raise(image, levels).await,
-            Err(CommandError::LevelNotSupported { node, .. }) => self.show(format!(
-                "the migration to feature level {level} waits for node {node}: start it with this release. If its \
-                 disk is lost, start it with an empty data directory"
-            )),
-            Err(refused) => self.show(format!("the migration to feature level {level} waits: {refused}")),
+        if let Err(refused) = levels::check(image, &nodes, &levels, |it| self.engine.cluster.supported_by(it))
+        {
+            return self.show(format!("the migration to feature level {level} waits: {refused}"));
+        }
+        let others_compact =
+            consents.iter().any(|it| it.compacts_by_default) && !planted("own-policy-counts");
+        let topics = migration::topics_at_risk(image, &self.parts.live.get(), others_compact);
+        if topics.is_empty() || planted("migration-compacts") {
+            self.raise(image, levels).await;
+        } else {
+            self.postpone_compaction(&topics).await;
         }
     }
 
-    /// Returns whether the image has topics that compaction could reach. A later image shows the outcome.
-    async fn postpone_compaction(&self, image: &ClusterImage) -> bool {
-        let topics = migration::topics_at_risk(image, &self.parts.live.get());
-        if topics.is_empty() || planted("migration-compacts") {
-            return false;
+    /// Asks the other nodes. Their registrations tell nothing: a refused start leaves one too. A node of
+    /// 0.4.0 can't be asked, and serves at both levels.
+    ///
+    /// # Errors
+    /// The first node that is down, or lacks the consent.
+    async fn ask_for_consents(&self, nodes: &[NodeId], level: Level) -> Result<Vec<Consent>, NodeId> {
+        let mut consents = Vec::new();
+        for &node in nodes.iter().filter(|node| **node != self.engine.me.node) {
+            if self.engine.cluster.is_older(node, Protocol::MIGRATION) || planted("one-consent-suffices") {
+                continue;
+            }
+            let consent = Callee::new(self.broker, node).consent().await;
+            consents.push(consent.filter(|it| it.level == Some(level)).ok_or(node)?);
         }
+        Ok(consents)
+    }
+
+    /// A later image shows the outcome.
+    async fn postpone_compaction(&self, topics: &[&TopicImage]) {
+        // A command may take effect although it fails, and only this advice has the topic's own lag.
+        topics.iter().for_each(|topic| warn!("{}", migration::advice_after_postponing(topic)));
         let commands = Vec::from_iter(topics.iter().copied().map(migration::postpone_compaction));
         let outcomes = self.engine.controller.submit_all(commands, Instant::now() + SUBMIT_TIMEOUT).await;
-        for (topic, _) in topics.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
-            let name = &topic.name;
-            warn!(
-                "topic {name} has got the largest {COMPACTION_LAG}, so that it keeps its old values. To compact \
-                 it, run `helix-server configs unset --topic {name} {COMPACTION_LAG}` after the migration"
-            );
-        }
         if let Some(error) = outcomes.into_iter().find_map(Result::err) {
             warn!(%error, "compaction is not postponed for all topics yet; trying again");
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
-        true
     }
 
     async fn raise(&self, image: &ClusterImage, levels: Levels) {
         info!("raising the feature level from {} to {}", image.levels().helix(), levels.helix());
-        let mut voters = levels::metadata_replicas(self.founded, image);
+        let mut voters = levels::metadata_replicas(&self.broker.parts.founded, image);
         // The image knows no disk of a founder that has yet to register.
         voters.retain(|disk| image.broker_of_replica(*disk).is_some());
         let command = BaseCommand::SetLevels(LevelChange { levels, voters });

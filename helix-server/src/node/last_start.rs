@@ -62,7 +62,9 @@ pub fn check_last_start(config: &ServerConfig) -> Result<Vec<String>, NodeError>
     check_guards(config, &image)?;
     if migration::is_needed(&image, config) && !migration::is_allowed(config) {
         let refusal = migration::refusal(&image, &config.broker, config.levels.lowest_served());
-        return Err(NodeError::NeedsMigration(refusal));
+        return Err(NodeError::NeedsMigration(format!(
+            "{refusal}\nIf the level was raised while this node was down, it needs neither: start it."
+        )));
     }
     let node = config.node_id;
     let Some(earlier) = image.settings_of(node) else { return Ok(Vec::new()) };

@@ -562,7 +562,7 @@ async fn open(
         None => replacing_disk::advice(parts, engine, broker),
     };
     registration.register(parts, engine, advice.as_deref()).await?;
-    ClosedStart { parts, engine, founded: &broker.parts.founded }.wait().await?;
+    ClosedStart { parts, engine, broker }.wait().await?;
     registration.finish(parts, engine).await?;
     registration.note_start(broker).await;
     Ok(())

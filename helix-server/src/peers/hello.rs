@@ -34,8 +34,10 @@ impl Protocol {
     pub const SAFE_DEFAULTS: Self = Self(18);
     /// Adds the question how far lost partitions may have got.
     pub const GAPS: Self = Self(19);
+    /// Adds the question whether a node may migrate.
+    pub const MIGRATION: Self = Self(20);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::GAPS;
+    pub const NEWEST: Self = Self::MIGRATION;
 }
 
 /// What the release of a node knows.

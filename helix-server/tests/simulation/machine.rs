@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, ReplicaId};
 use helix_server::api::Services;
+use helix_server::cli;
 use helix_server::config::{DiskReplacement, Given, HostPort, Peer, ServerConfig};
 use helix_server::durable::file_system::FileSystem;
 use helix_server::durable::layout::{DataDir, OpenDataDirError, STATE_FILE};
@@ -548,6 +549,15 @@ impl Machine {
         self.config.broker.log_retention_ms = ms;
         self.config.provenance.lines.retain(|line| line.name != NAME);
         self.config.provenance.lines.extend(ms.map(|ms| Given::by_set(NAME, &ms.to_string())));
+    }
+
+    /// From its next start on, the node compacts the topics that have no policy of their own.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn compact_by_default(&mut self) {
+        let arguments = ["helix-server", "--set", "log.cleanup.policy=compact"].map(std::ffi::OsString::from);
+        let Ok(cli::Command::Run(parsed)) = cli::parse([], arguments.to_vec()) else { unreachable!() };
+        self.config.broker.topic_defaults = parsed.broker.topic_defaults;
+        self.config.provenance.lines.push(Given::by_set("log.cleanup.policy", "compact"));
     }
 
     /// Sets `--replace-disk` from its next start on.

@@ -29,7 +29,7 @@ fn join() -> Join {
 
 #[test]
 fn every_call_is_pinned() {
-    assert_pinned::<NodeCall>(30);
+    assert_pinned::<NodeCall>(31);
     assert_pinned::<ReportCall>(6);
     assert_pinned::<Request>(3);
     assert_pinned::<LeaderCall>(3);
@@ -122,6 +122,13 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(|it| NodeCall::Force(vec![GROUP], [NodeId(3)].into(), it)), [1, 24, 1, 7, 1, 6]);
     assert_eq!(bytes(NodeCall::BugReport), [1, 25]);
     assert_eq!(bytes(|it| NodeCall::AllowVotes(vec![GROUP], it)), [1, 26, 1, 7]);
+}
+
+#[test]
+fn the_call_about_a_migration_keeps_its_bytes() {
+    assert_eq!(bytes(NodeCall::Consent), [1, 30]);
+    let consent = Consent { level: Some(crate::levels::Level(24)), compacts_by_default: false };
+    assert_eq!(versioned::encode(&consent), [1, 1, 24, 0]);
 }
 
 #[test]

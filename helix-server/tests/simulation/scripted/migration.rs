@@ -90,6 +90,49 @@ fn a_refused_start_leaves_the_data_to_the_earlier_release() {
 }
 
 #[test]
+fn a_migration_needs_the_consent_of_every_node() {
+    for level in OLD_LEVELS {
+        block_on(async {
+            let mut world = old_cluster(level, NEVER_MS, 0).await;
+            install_everywhere(&mut world, Level::NEWEST);
+            world.machines[..2].iter_mut().for_each(Machine::allow_migration);
+            start_all(&mut world).await;
+            let ended = world.machines[2].reap().await;
+            assert!(matches!(ended, Some(Ended::Failed(NodeError::NeedsMigration(_)))), "{ended:?}");
+            assert!(world.machines[..2].iter().all(|it| it.waits_for("waits for node 3")), "level {level}");
+
+            install_everywhere(&mut world, level);
+            start_all(&mut world).await;
+            assert_eq!(world.level(), level);
+            assert_eq!(readable(&world, VALUES).await, [true; 2]);
+        });
+    }
+}
+
+#[test]
+fn a_topic_keeps_its_old_values_if_any_node_would_compact_it() {
+    for place in 0..3 {
+        block_on(async {
+            let mut world = old_cluster(Level(4), NEVER_MS, 0).await;
+            allow_migration(&mut world);
+            world.machines[place].compact_by_default();
+            // The others can raise the level before this node has done anything about its topics.
+            for other in (0..3).filter(|other| *other != place) {
+                world.network.slow_down(place, other, Duration::from_millis(200));
+            }
+            world.machines.iter_mut().for_each(Machine::start);
+            while world.nodes.services().is_empty() {
+                // The pause until the next look.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            let image = world.image().unwrap();
+            let lag_ms = image.topic_named(TOPIC).unwrap().configs.get("min.compaction.lag.ms");
+            assert_eq!(lag_ms, Some(&i64::MAX.to_string()), "node {}", place + 1);
+        });
+    }
+}
+
+#[test]
 fn a_migration_survives_crashes_and_a_lost_disk() {
     for seed in 0..24 {
         block_on(async {
