@@ -226,7 +226,9 @@ mod tests {
         let image = with_topics(4, &[("a", &[compact]), ("b", &[delete]), ("c", &[])]);
         let names = |others_compact| {
             let topics = topics_at_risk(&image, &BrokerConfig::default(), others_compact);
-            Vec::from_iter(topics.iter().map(|it| it.name.as_str())).join(" ")
+            let mut names = Vec::from_iter(topics.iter().map(|it| it.name.as_str()));
+            names.sort_unstable();
+            names.join(" ")
         };
         assert_eq!([names(false), names(true)], ["a", "a c"]);
     }

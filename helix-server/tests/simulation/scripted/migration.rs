@@ -116,15 +116,21 @@ fn a_topic_keeps_its_old_values_if_any_node_would_compact_it() {
             let mut world = old_cluster(Level(4), NEVER_MS, 0).await;
             allow_migration(&mut world);
             world.machines[place].compact_by_default();
-            // The others can raise the level before this node has done anything about its topics.
-            for other in (0..3).filter(|other| *other != place) {
-                world.network.slow_down(place, other, Duration::from_millis(200));
+            let others = Vec::from_iter((0..3).filter(|other| *other != place));
+            for other in &others {
+                world.machines[*other].start();
+                world.network.slow_down(place, *other, Duration::from_millis(500));
             }
-            world.machines.iter_mut().for_each(Machine::start);
-            while world.nodes.services().is_empty() {
+            tokio::time::sleep(LONG_ENOUGH).await;
+
+            // The others raise the level before this slow node can do anything about its topics.
+            world.machines[place].start();
+            while others.iter().all(|other| world.machines[*other].waits_for("the migration")) {
                 // The pause until the next look.
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
+            world.machines[place].kill_process();
+            tokio::time::sleep(LONG_ENOUGH).await;
             let image = world.image().unwrap();
             let lag_ms = image.topic_named(TOPIC).unwrap().configs.get("min.compaction.lag.ms");
             assert_eq!(lag_ms, Some(&i64::MAX.to_string()), "node {}", place + 1);
