@@ -2,7 +2,7 @@ module helix/bench/load
 
 go 1.27.0
 
-require github.com/twmb/franz-go v1.22.5
+require github.com/twmb/franz-go v1.22.6
 
 require (
 	github.com/klauspost/compress v1.21.1 // indirect

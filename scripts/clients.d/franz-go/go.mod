@@ -5,8 +5,8 @@ go 1.27.0
 replace helix/clients/common => ../common
 
 require (
-	github.com/twmb/franz-go v1.22.5
-	github.com/twmb/franz-go/pkg/kadm v1.20.1
+	github.com/twmb/franz-go v1.22.6
+	github.com/twmb/franz-go/pkg/kadm v1.20.2
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	helix/clients/common v0.0.0
 )

@@ -5,7 +5,7 @@ go 1.27.0
 replace helix/clients/common => ../common
 
 require (
-	github.com/IBM/sarama v1.62.0
+	github.com/IBM/sarama v1.63.0
 	github.com/xdg-go/scram v1.4.1
 	helix/clients/common v0.0.0
 )
