@@ -64,7 +64,9 @@ async fn a_topic_refuses_records_without_an_id_of_its_subject() {
     cluster.run("topics create orders --config confluent.value.schema.validation=true").ok();
     register(&cluster, "other", "\"int\"").ok();
     for (codec, id) in ["none", "gzip", "snappy", "lz4", "zstd"].into_iter().zip('\u{2}'..) {
-        let write = |lines: &str| cluster.run_with(&format!("produce orders --compression {codec}"), lines);
+        let write = |lines: &str| {
+            cluster.run_with(&format!("produce orders --input raw --compression {codec}"), lines)
+        };
         let valid = format!("\0\0\0\0{id}x\n");
         assert_has(write(&valid).failure(), "is not in the subject");
         register(&cluster, "orders-value", &json!({ "type": "int", "doc": codec }).to_string()).ok();

@@ -123,7 +123,7 @@ async fn an_import_keeps_the_kind_of_a_message_and_all_bytes_of_one_that_is_not_
         registry(["PROTOBUF", "message A { optional int32 n = 1; } message B { optional int32 n = 1; }"]);
     cluster.run("topics create a b -p 1").ok();
     let with_unknown_field = "\0\0\0\0\x01\x02\x02\x08\x01\x78\x05\n";
-    cluster.run_with("produce a", with_unknown_field).ok();
+    cluster.run_with("produce a --input raw", with_unknown_field).ok();
     let export = cluster.run(&format!("consume a --json --schema-registry {url}")).ok();
     let import =
         |lines: &str| cluster.run_with(&format!("produce b --input json --schema-registry {url}"), lines);

@@ -57,7 +57,7 @@ async fn records_are_decoded_with_a_registry_and_printed_without_one() {
     let cluster = Cluster::start(&[]).await;
     cluster.run("topics create orders").ok();
     let record = "\0\0\0\0\x07\x04\x04\x1a\n";
-    cluster.run_with("produce orders", &record.repeat(2)).ok();
+    cluster.run_with("produce orders --input raw", &record.repeat(2)).ok();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let flag = format!("--schema-registry http://{}", listener.local_addr().unwrap());
     // Each of two commands gets one response.
