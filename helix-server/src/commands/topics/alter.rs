@@ -15,8 +15,7 @@ use crate::commands::config_names;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output, counted};
-use crate::commands::{moving, retention};
-use crate::ops::move_report::MoveReport;
+use crate::commands::retention;
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -105,14 +104,19 @@ impl AlterArgs {
                 self.topic
             ))?;
         }
-        resize::begin(cluster, &self.topic, wanted).await?;
+        let before = if self.no_wait {
+            let name = &self.topic;
+            let advice = "leave out --no-wait to wait for them first";
+            let settled = resize::settled(cluster, name).await?;
+            settled.ok_or_else(|| Failure::new(format!("partitions of {name} are moving: {advice}")))?
+        } else {
+            resize::await_settled(cluster, &self.topic).await?
+        };
+        resize::begin(cluster, &self.topic, &before, wanted).await?;
         if self.no_wait {
             return Ok(format!("is getting {replicas}; `helix-server node status` shows how far"));
         }
-        let has_arrived =
-            async |cluster: &mut Cluster, _: Option<&MoveReport>| Ok(cluster.moving(&self.topic).await? == 0);
-        moving::wait(cluster, has_arrived).await?;
-        let topics = cluster.topics(std::slice::from_ref(&self.topic)).await?;
+        let topics = resize::await_settled(cluster, &self.topic).await?;
         if topics.iter().flat_map(|topic| &topic.partitions).any(|it| it.replicas.len() != wanted) {
             return Err(Failure::new(format!(
                 "the moves of {} were cancelled or changed meanwhile",

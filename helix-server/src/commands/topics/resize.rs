@@ -4,20 +4,41 @@ use crate::client::cluster::Cluster;
 use crate::client::nodes::NodeState;
 use crate::client::topics::Topic;
 use crate::commands::failure::Failure;
+use crate::commands::moving;
 use crate::config::leader_racks::LeaderRacks;
 use crate::config::topic::LEADER_RACKS;
 use crate::controller::balance::{self, Balancer};
 use crate::controller::room::Room;
 use crate::ids::NodeId;
+use crate::ops::move_report::MoveReport;
 
-/// Begins the moves that give each partition `wanted` replicas.
-pub(super) async fn begin(cluster: &mut Cluster, name: &str, wanted: usize) -> Result<(), Failure> {
-    if cluster.moving(name).await? > 0 {
-        return Err(Failure::new(format!(
-            "partitions of {name} are moving: wait for them with `helix-server node status --wait`"
-        )));
+/// The topic once none of its partitions moves. The cluster begins moves by itself, and a moving partition lists
+/// its old and its new replicas.
+pub(super) async fn await_settled(cluster: &mut Cluster, name: &str) -> Result<Vec<Topic>, Failure> {
+    let has_arrived =
+        async |cluster: &mut Cluster, _: Option<&MoveReport>| Ok(cluster.moving(name).await? == 0);
+    loop {
+        moving::wait(cluster, has_arrived).await?;
+        if let Some(topics) = settled(cluster, name).await? {
+            return Ok(topics);
+        }
     }
-    let (topics, nodes) = (cluster.topics(&[name.to_owned()]).await?, nodes(cluster).await?);
+}
+
+/// The topic, unless one of its partitions moves.
+pub(super) async fn settled(cluster: &mut Cluster, name: &str) -> Result<Option<Vec<Topic>>, Failure> {
+    let topics = cluster.topics(&[name.to_owned()]).await?;
+    Ok((cluster.moving(name).await? == 0).then_some(topics))
+}
+
+/// Begins the moves that give each partition of a settled topic `wanted` replicas.
+pub(super) async fn begin(
+    cluster: &mut Cluster,
+    name: &str,
+    topics: &[Topic],
+    wanted: usize,
+) -> Result<(), Failure> {
+    let nodes = nodes(cluster).await?;
     let racks = cluster.visible_configs(name).await.into_iter().find(|it| it.name == LEADER_RACKS);
     let racks = LeaderRacks::parse(&racks.and_then(|it| it.value).unwrap_or_default());
     let mut targets =
