@@ -99,7 +99,7 @@ fn run(config: ServerConfig) -> ExitCode {
     private::close_new_files();
     let config = config.for_machine(Env::real().memory_bytes());
     let log = logging::start(&config);
-    logging::announce(&config);
+    logging::announce(&config, env!("BUILT_FROM"));
     match open_files::raise_limit() {
         Ok(limit) => tracing::info!(limit, "open files and sockets"),
         Err(error) => tracing::warn!(

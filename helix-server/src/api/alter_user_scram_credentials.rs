@@ -135,14 +135,7 @@ fn add(
     Ok(())
 }
 
-/// Kafka's numbers of the mechanisms.
+/// The mechanism that has this number in Kafka's requests.
 pub(super) fn hash_of(mechanism: i8) -> Option<ScramHash> {
-    ScramHash::ALL.into_iter().find(|hash| code_of(*hash) == mechanism)
-}
-
-pub(crate) const fn code_of(hash: ScramHash) -> i8 {
-    match hash {
-        ScramHash::Sha256 => 1,
-        ScramHash::Sha512 => 2,
-    }
+    ScramHash::ALL.into_iter().find(|hash| hash.code() == mechanism)
 }

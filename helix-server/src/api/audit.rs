@@ -37,6 +37,7 @@ use crate::controller::image::ClusterImage;
 use crate::ids::NodeId;
 use crate::ops::compaction_report::{REPAIR_TAG, RepairRequest, Repaired};
 use crate::ops::journal::Happening;
+use crate::ops::logging::AUDIT;
 use crate::ops::move_report::{MoveAction, NodeAction};
 use crate::secrets::{self, is_secret};
 use crate::security::acl::{Operation, PatternKind, Permission, ResourceKind};
@@ -144,6 +145,7 @@ macro_rules! log {
         let outcome = $client.is_unconfirmed.then_some("unknown: the request has timed out");
         $client.note($message, &[$((stringify!($name), serde_json::json!($name)),)+ ("outcome", outcome.into())]);
         tracing::info!(
+            target: AUDIT,
             $($name = $name,)+
             outcome,
             user = $client.session.principal.name(),

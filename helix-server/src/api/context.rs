@@ -39,6 +39,8 @@ pub struct Services {
     /// The recent past, for the console.
     pub(crate) journal: Mutex<Journal>,
     pub(crate) recovery: RecoveryPlans,
+    /// The commit that the program was built from. Only its own crate knows it, so that a commit rebuilds no other.
+    pub(crate) commit: &'static str,
 }
 
 impl Services {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::alter_user_scram_credentials::{code_of, in_users_file};
+use super::alter_user_scram_credentials::in_users_file;
 use super::context::Context;
 use super::long_texts::Listing;
 use crate::controller::access::StoredUsers;
@@ -92,7 +92,7 @@ fn describe(
             Some(credentials) => {
                 let infos = credentials.iter().map(|one| {
                     CredentialInfo::default()
-                        .with_mechanism(code_of(one.hash))
+                        .with_mechanism(one.hash.code())
                         .with_iterations(i32::try_from(one.iterations).unwrap_or(i32::MAX))
                 });
                 result.with_credential_infos(infos.collect())

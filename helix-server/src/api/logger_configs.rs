@@ -15,13 +15,10 @@ use super::configs::{Operation, RequestedChange, invalid_request};
 use super::context::Context;
 use super::errors::ApiError;
 use crate::broker::Broker;
-use crate::ops::logging::levels;
+use crate::ops::logging::{AUDIT, levels};
 
 /// The source of a log level: `DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE: i8 = 6;
-
-/// The module that logs administrative changes.
-const AUDIT: &str = "helix_server::api::audit";
 
 /// Kafka's levels. Helix has no errors above `ERROR`.
 const LEVELS: [(&str, LevelFilter); 6] = [

@@ -122,7 +122,6 @@ mod unregister_broker;
 mod update_features;
 mod write_txn_markers;
 
-pub(crate) use alter_user_scram_credentials::code_of as scram_code;
 pub(crate) use api_versions::unsupported as unsupported_api_versions;
 pub use context::{Services, Session};
 pub(crate) use permissions::DENIED;

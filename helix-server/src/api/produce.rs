@@ -40,14 +40,13 @@ use crate::env::relay::Gathering;
 use crate::ops::metrics::RequestKind;
 use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
-    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Order, Role, append_replies_to,
+    Acks, AppendError, AppendReply, AppendRequest, AppendResult, Order, Produced, Role, append_replies_to,
 };
 use crate::partition::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
 use crate::partition::producers::{Line, Origin, SentBatch};
 use crate::partition::slices::SMALL_CHUNK_BYTES;
 use crate::partition::transactions::TransactionRefusal;
 use crate::security::acl::{Operation, ResourceKind};
-use crate::tier::shared::Produced;
 use crate::wire::guard::GuardError;
 
 /// The most invalid records that a response lists. Compressed batches can hold many records in few bytes.

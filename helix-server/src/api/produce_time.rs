@@ -2,10 +2,10 @@
 
 use kafka_protocol::ResponseError;
 
-use crate::config::TimestampRule;
 use crate::env::clock::Time;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::BatchError;
+use crate::partition::batch::TimestampRule;
 
 /// The rule is applied to the latest possible time. This one also accepts what fits the earliest.
 pub(super) fn widened(mut rule: TimestampRule, now: Time) -> TimestampRule {

@@ -1,6 +1,9 @@
 //! The served APIs: one row each, with the versions, the place of the throttle time, the schema by which the
 //! guard checks requests, and the handler. The rest of the broker, `ApiVersions` included, uses it.
 
+#[cfg(test)]
+mod guard_tests;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

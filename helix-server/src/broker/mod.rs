@@ -17,6 +17,7 @@ pub(crate) mod node_calls;
 pub(crate) mod placing;
 pub(crate) mod planning;
 mod preferred_leader;
+mod produce;
 pub mod producer_ids;
 mod quotas;
 mod rack_traffic;
@@ -30,16 +31,13 @@ pub(crate) mod tiering;
 pub mod topics;
 mod typed_request;
 pub(crate) mod usage;
-pub(crate) mod user_calls;
 pub(crate) mod via_store;
 mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, Index, ReplicaId};
 use helix_wal::Wal;
 use kafka_protocol::ResponseError;
@@ -51,10 +49,10 @@ use self::placing::ChosenReplicas;
 use self::producer_ids::ProducerIds;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
-use crate::broker::user_calls::UserCalls;
 use crate::budget::Budget;
 use crate::cluster::health::Health;
 use crate::cluster::leaders::{CurrentLeader, LeaderTable};
+use crate::cluster::user_calls::UserCalls;
 use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::config::BrokerConfig;
 use crate::config::listeners::SecurityProtocol;
@@ -68,10 +66,6 @@ use crate::ids::{ClusterId, NodeId};
 use crate::log_dirs::LogDirs;
 use crate::ops::conditions::Fitness;
 use crate::ops::metrics::Metrics;
-use crate::partition::append_request::{
-    Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
-};
-use crate::partition::batch::ValidBatch;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::table::PartitionTable;
 use crate::partition::view::PartitionView;
@@ -438,29 +432,6 @@ impl Broker {
     pub(crate) fn fits_share(&self, view: &PartitionView, bytes: usize) -> bool {
         let pending = view.pending_bytes();
         pending == 0 || pending + bytes <= self.budgets().produce_bytes.limit() / PARTITION_SHARE
-    }
-
-    /// Hands a batch to the shard of its partition.
-    pub(crate) fn append(&self, request: AppendRequest) {
-        self.parts.shards.append(request);
-    }
-
-    /// Appends a batch of the broker itself. That has no timeout: it ends with its outcome, or with the
-    /// leadership.
-    pub(crate) fn append_own(
-        &self,
-        view: &Arc<PartitionView>,
-        batch: ValidBatch,
-        role: Role,
-        leader_epoch: Option<i32>,
-    ) -> BoxFuture<'static, AppendResult> {
-        const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
-        let (mut replies, outcome) = append_replies(1, Vec::new());
-        if let Some(reply) = replies.pop() {
-            let (group, pending) = (view.group, view.add_pending(batch.total_bytes()));
-            self.append(AppendRequest { group, batch, role, acks: Acks::All, leader_epoch, reply, pending });
-        }
-        Box::pin(async move { outcome.wait(NO_TIMEOUT).await.pop().unwrap_or(Err(AppendError::NotLeader)) })
     }
 
     pub(crate) fn partitions_or_default(&self, requested: i32) -> i32 {

@@ -1,4 +1,4 @@
-//! Requests that a node sends to another one in its own name. They travel like [`super::user_calls`].
+//! Requests that a node sends to another one in its own name. They travel like [`crate::cluster::user_calls`].
 
 use std::time::Duration;
 

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use super::Broker;
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::topic::TopicConfig;
-use crate::config::{TimestampRule, shared_objects, tiering};
+use crate::config::{shared_objects, tiering};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
+use crate::partition::batch::TimestampRule;
 use crate::partition::view::PartitionView;
 use crate::peers::hello::Protocol;
 

@@ -78,7 +78,7 @@ impl TypedRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::reference::{ObjectId, Reference};
+    use crate::partition::batch::reference::{ObjectId, Reference};
     use crate::variants::assert_pinned;
 
     const GROUP: GroupId = GroupId(7);

@@ -13,7 +13,7 @@ use crate::ordered::CollectOrdered;
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 use crate::partition::batch::{BATCH_HEADER_BYTES, add_sequence};
 

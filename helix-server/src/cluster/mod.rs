@@ -7,6 +7,7 @@ pub(crate) mod leaders;
 mod liveness;
 pub(crate) mod peer_rules;
 pub(crate) mod stores;
+pub(crate) mod user_calls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

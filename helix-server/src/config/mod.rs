@@ -89,8 +89,8 @@ pub use resolve::{Gathered, resolve};
 pub(crate) use settings::REGISTRY_LISTEN;
 pub use settings::{SETTINGS, ServerConfig, Setting};
 pub use value::{
-    CompressionType, DiskReplacement, GzipLevel, LogFormat, OptionalPath, ReplicaSelector, StoredCompression,
-    TimestampRule, TimestampType, WriteDurability,
+    CompressionType, DiskReplacement, GzipLevel, LogFormat, OptionalPath, ReplicaSelector, TimestampType,
+    WriteDurability,
 };
 
 #[cfg(test)]

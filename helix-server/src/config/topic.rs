@@ -13,8 +13,8 @@ pub use super::topic_defaults::OnBrokers;
 pub use super::topic_table::TOPIC_PROPERTIES;
 use super::value::{CompressionType, GzipLevel, TimestampType};
 use super::{BrokerConfig, WriteDurability, suggest};
-use crate::config::value::{StoredCompression, TimestampRule};
 use crate::log_limit::LogOnce;
+use crate::partition::batch::{StoredCompression, TimestampRule};
 
 /// Makes a topic a mirror, and names its source as `CLUSTER_ID/TOPIC_ID`.
 pub(crate) const MIRROR: &str = "helix.mirror";

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
-use crate::api::scram_code;
 use crate::ordered::OrderBy;
 use crate::security::acl::{Acl, CLUSTER, Operation, ResourceKind};
 use crate::security::host;
@@ -98,7 +97,7 @@ pub(super) async fn set_user(viewer: &Viewer, new: NewUser) -> Result<Vec<String
         let salted = viewer.blocking(move |_| hash.salted(&password, &used, DEFAULT_ITERATIONS)).await?;
         let credential = ScramCredentialUpsertion::default()
             .with_name(new.user.clone().into())
-            .with_mechanism(scram_code(hash))
+            .with_mechanism(hash.code())
             .with_iterations(DEFAULT_ITERATIONS as i32)
             .with_salt(salt.into())
             .with_salted_password(salted.into());
@@ -114,7 +113,7 @@ pub(super) async fn delete_user(viewer: &Viewer, old: &OldUser) -> Result<Vec<St
     for credential in known.ok_or_else(|| Refusal::unknown(format!("there is no user {}", old.user)))? {
         let deletion = ScramCredentialDeletion::default()
             .with_name(old.user.clone().into())
-            .with_mechanism(scram_code(credential.hash));
+            .with_mechanism(credential.hash.code());
         alter(viewer, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])).await?;
     }
     Ok(warnings)

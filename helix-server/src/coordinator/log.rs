@@ -8,11 +8,11 @@ use kafka_protocol::records::{
 };
 
 use super::machine::{LogRecord, ReplayError, WriteError};
-use crate::config::{StoredCompression, TimestampRule};
 use crate::partition::append_request::{AppendError, Role};
 use crate::partition::batch::codec::{FetchedBatch, committed_batches};
 use crate::partition::batch::stored::{Visited, for_each_within};
 use crate::partition::batch::{BatchError, ProduceRules, ValidBatch, validate_produce};
+use crate::partition::batch::{StoredCompression, TimestampRule};
 use crate::partition::slices::Slice;
 
 /// Largest batch. An entry gathers batches up to `helix.batch.max.bytes`; a larger batch gets an entry of its

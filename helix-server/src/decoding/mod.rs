@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::coordinator::{groups, transactions};
 use crate::partition::batch::codec::Record;
-use crate::schemas::{Framed, ID_HEADERS};
+use crate::schemas::framing::{Framed, ID_HEADERS};
 
 /// The JSON of an internal record is built as a tree, which is many times as large.
 const MAX_INTERNAL_BYTES: usize = 256 << 10;

@@ -11,7 +11,6 @@ use kafka_protocol::messages::{
 };
 
 use super::site::Site;
-use crate::api::scram_code;
 use crate::client::cluster::text;
 use crate::ops::mirror_fields::{LOGINS_TAG, Logins, is_tagged, tag_value, tagged};
 use crate::ordered::CollectOrdered;
@@ -68,12 +67,12 @@ pub(crate) async fn alter(
     let upsertions = set.iter().map(|it| {
         ScramCredentialUpsertion::default()
             .with_name(text(name))
-            .with_mechanism(scram_code(it.hash))
+            .with_mechanism(it.hash.code())
             .with_unknown_tagged_fields(tagged(it))
     });
     let deletions = removed
         .iter()
-        .map(|it| ScramCredentialDeletion::default().with_name(text(name)).with_mechanism(scram_code(*it)));
+        .map(|it| ScramCredentialDeletion::default().with_name(text(name)).with_mechanism(it.code()));
     let request = AlterUserScramCredentialsRequest::default()
         .with_upsertions(upsertions.collect())
         .with_deletions(deletions.collect());

@@ -79,7 +79,7 @@ pub(crate) async fn of_this_node(services: &Services) -> Files {
         "metadata_index": broker.metadata_index(),
     });
     let files = [
-        ("version.txt", format!("{} ({})\n", env!("CARGO_PKG_VERSION"), env!("BUILT_FROM"))),
+        ("version.txt", format!("{} ({})\n", env!("CARGO_PKG_VERSION"), services.commit)),
         ("settings.txt", settings(services)),
         ("health.json", format!("{health:#}\n")),
         ("events.jsonl", events(services, broker.node())),

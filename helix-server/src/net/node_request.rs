@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::unread;
 use crate::api::Services;
 use crate::api::access_warnings;
-use crate::broker::user_calls::Caller;
+use crate::cluster::user_calls::Caller;
 use crate::controller::migration::Consent;
 use crate::coordinator::markers;
 use crate::coordinator::node_call::{NodeCall, probe_payload};

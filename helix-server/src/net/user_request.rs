@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::direct::DirectClient;
 use crate::api::{Response, Services};
-use crate::broker::user_calls::Caller;
+use crate::cluster::user_calls::Caller;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::user_call::UserRequest;
 use crate::security::principal::Principal;

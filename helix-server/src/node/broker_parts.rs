@@ -12,10 +12,10 @@ use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::lookup::{MAX_SEARCHES, inspections};
 use crate::broker::placing::ChosenReplicas;
 use crate::broker::producer_ids::ProducerIds;
-use crate::broker::user_calls::UserCalls;
 use crate::broker::{Broker, BrokerParts, Budgets};
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
+use crate::cluster::user_calls::UserCalls;
 use crate::coordinator::matcher::Matcher;
 use crate::coordinator::schema_registry::SchemaRegistry;
 use crate::coordinator::share::service::Shares;
@@ -52,6 +52,7 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker), Arc::clone(&matcher)));
     let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
     Arc::new(Services {
+        commit: env!("BUILT_FROM"),
         schemas: SchemaRegistry::new(Arc::clone(&broker)),
         shares: Arc::new(Shares::new(Arc::clone(&groups))),
         broker,

@@ -11,6 +11,8 @@ use tracing_subscriber::layer::SubscriberExt;
 
 use crate::config::{LogFormat, ServerConfig, effective};
 
+/// The target of the lines about administrative changes. Operators filter by it, so it follows no move of the code.
+pub(crate) const AUDIT: &str = "helix_server::api::audit";
 /// With so many unwritten lines, those who log wait. None is dropped, because some are the audit trail.
 const QUEUED_LINES: usize = 8192;
 
@@ -44,12 +46,12 @@ pub fn start(config: &ServerConfig) -> WorkerGuard {
 }
 
 /// Logs the version, the machine, and everything about the configuration that the operator should know.
-pub fn announce(config: &ServerConfig) {
+pub fn announce(config: &ServerConfig, commit: &str) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let memory_mib = crate::env::memory::available_bytes() >> 20;
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
-        commit = env!("BUILT_FROM"),
+        commit,
         process = std::process::id(),
         cores,
         memory_mib,

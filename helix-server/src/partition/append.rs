@@ -11,10 +11,10 @@ use helix_wal::Offset;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
+use super::batch::reference::DownloadedPart;
 use super::producers::{
     Decision, Origin, ProducerBatch, SentBatch, SequenceClaim, SequenceError, reject_gap,
 };
-use super::reference::DownloadedPart;
 use super::transactions::{MarkerDecision, Permission};
 use super::{Partition, PendingEntry, slices};
 use crate::entry::{Command, EntryTag};

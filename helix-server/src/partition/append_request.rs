@@ -69,6 +69,14 @@ pub struct AppendRequest {
     pub pending: PendingBytes,
 }
 
+/// A validated batch on its way to the leader's shard.
+#[derive(Debug)]
+pub(crate) struct Produced {
+    pub(crate) request: AppendRequest,
+    /// This node is a follower, and has taken the batch for the leader.
+    pub(crate) is_forwarded: bool,
+}
+
 /// The outcome of an append.
 pub type AppendResult = Result<Appended, AppendError>;
 

@@ -26,7 +26,6 @@ pub(crate) mod news;
 pub(crate) mod partitioner;
 pub mod producers;
 pub(crate) mod reader;
-pub(crate) mod reference;
 pub mod retention;
 pub(crate) mod segments;
 pub mod slices;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::budget::Permit;
-use crate::partition::reference::{ObjectId, Reference};
+use crate::partition::batch::reference::{ObjectId, Reference};
 
 /// No reference follows for a batch that the leader refuses, so a download ends after this time.
 pub(crate) const KEPT_TIME: Duration = Duration::from_secs(5);

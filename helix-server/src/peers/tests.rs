@@ -18,7 +18,7 @@ use super::codec::user_call::{UserCallMessage, UserCallPart, UserRequest};
 use super::control::ControlMessage;
 use super::hello::{Abilities, Hello, Identity, Introduction, Lane, Protocol, Refusal};
 use super::*;
-use crate::broker::user_calls::UserCalls;
+use crate::cluster::user_calls::UserCalls;
 use crate::cluster::{ClusterLink, Member};
 use crate::durable::founded::{FoundedCluster, Founding, FoundingMember};
 use crate::entry::{Command, EntryTag};

@@ -3,6 +3,7 @@
 use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
 
+use super::framing::Framed;
 use super::*;
 
 fn read_back(kind: &str, schema: &str, json: &str) -> String {

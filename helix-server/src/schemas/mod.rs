@@ -12,7 +12,7 @@ mod encoder;
 #[cfg(test)]
 mod encoder_tests;
 mod findings;
-mod framing;
+pub mod framing;
 mod input;
 mod json;
 pub(crate) mod names;
@@ -30,8 +30,6 @@ pub(crate) use encoder::Encoder;
 #[doc(hidden)]
 pub use encoder::encode_record;
 pub(crate) use findings::Findings;
-pub use framing::schema_id;
-pub(crate) use framing::{Framed, ID_HEADERS, SchemaId};
 pub(crate) use protobuf::{Client, Indexes, Leniency};
 pub use registry::Registry;
 pub use schema::Schema;

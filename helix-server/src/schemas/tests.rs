@@ -4,6 +4,7 @@ use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
 use prost_reflect::prost::encoding::encode_varint;
 
+use super::framing::schema_id;
 use super::*;
 
 fn decode(schema: &Schema, payload: &[u8]) -> Result<String, String> {

@@ -191,5 +191,4 @@ fn plain(message: &[u8], users: &Users) -> Result<Progress, LoginError> {
 }
 
 #[cfg(test)]
-#[path = "login_tests.rs"]
 mod tests;

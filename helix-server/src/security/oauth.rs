@@ -175,5 +175,4 @@ fn accept(claims: Claims, config: &OauthConfig, now_s: f64) -> Result<TokenOwner
 }
 
 #[cfg(test)]
-#[path = "oauth_tests.rs"]
 mod tests;

@@ -43,6 +43,14 @@ impl ScramHash {
         }
     }
 
+    /// The number of the mechanism in Kafka's requests.
+    pub(crate) const fn code(self) -> i8 {
+        match self {
+            Self::Sha256 => 1,
+            Self::Sha512 => 2,
+        }
+    }
+
     /// The hash of `bytes`.
     #[must_use]
     pub fn digest(self, bytes: &[u8]) -> Vec<u8> {

@@ -9,7 +9,7 @@ use helix_raft::{Body, GroupId, Index, Message, MessageBody, ReplicaId, Term, pl
 use tokio::time::Instant;
 
 use crate::entry::Command;
-use crate::partition::reference::{DownloadedPart, Replicas};
+use crate::partition::batch::reference::{DownloadedPart, Replicas};
 use crate::peers::codec::references::Gap;
 
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::partition::reference::{Downloaded, ObjectId, Reference};
+    use crate::partition::batch::reference::{Downloaded, ObjectId, Reference};
 
     const ENTRY: (GroupId, Term, Index) = (GroupId(1), Term(2), Index(3));
 

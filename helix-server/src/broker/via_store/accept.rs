@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use super::call::{self, Batches, Forwarded, Validity};
 use super::share::REFERENCE_LIFETIME;
 use crate::broker::Broker;
-use crate::broker::user_calls::Caller;
+use crate::cluster::user_calls::Caller;
 use crate::ids::NodeId;
 use crate::partition::append_request::{AppendError, AppendRequest, Order, Role, Steered, append_replies_to};
 use crate::partition::batch::ValidBatch;
+use crate::partition::batch::reference::Downloaded;
 use crate::partition::producers::{Arrival, CallTimes, Origin, Route, Transit};
-use crate::partition::reference::Downloaded;
 use crate::partition::view::PartitionView;
 
 /// The memory of a batch besides its records, which bounds the number of small ones.

@@ -7,8 +7,8 @@ use helix_raft::{GroupId, ReplicaId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::partition::append_request::{Acks, AppendError, AppendResult, Appended};
+use crate::partition::batch::reference::{Downloaded, ObjectId, Reference};
 use crate::partition::producers::{Link, SequenceError};
-use crate::partition::reference::{Downloaded, ObjectId, Reference};
 use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::peers::clocks::Moment;
 use crate::versioned;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::UNREAD_TIME;
 use super::call::{self, Batches, Forwarded, Validity};
 use crate::broker::Broker;
-use crate::broker::user_calls::UserCallError;
+use crate::cluster::user_calls::UserCallError;
 use crate::ids::NodeId;
 use crate::partition::append_request::{Acks, AppendError, AppendRequest, AppendResult, Role};
 use crate::partition::producers::Origin;

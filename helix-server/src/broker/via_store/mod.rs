@@ -13,7 +13,6 @@ mod setting;
 pub(crate) mod share;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use helix_raft::planted;
@@ -21,10 +20,10 @@ use tokio::time::Instant;
 
 use super::Broker;
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::append_request::{Acks, AppendError, AppendRequest, Appended, append_replies};
-use crate::partition::reference::{Downloaded, Reference, Replicas};
+use crate::partition::append_request::{AppendError, Appended, Produced, append_replies};
+use crate::partition::batch::reference::{Downloaded, Reference, Replicas};
+use crate::tier::shared::SharingState;
 use crate::tier::shared::queue::{Held, Outcome, Waiting};
-use crate::tier::shared::{Produced, SharingState};
 
 /// A request counts as this much older than its reading. After a pause, a node reads what its sockets hold
 /// within this time, so those requests count as sent before the pause.
@@ -38,16 +37,13 @@ const WAITING_REQUESTS_FACTOR: usize = 8;
 impl Broker {
     /// Passes a batch on, after all earlier ones of its partition. If `is_shared`, it first waits for the store.
     /// The first batch of a request that waits takes `request_bytes`.
-    pub(crate) fn produce(
+    pub(super) fn enqueue(
         self: &Arc<Self>,
         batch: Produced,
         is_shared: bool,
         request_bytes: &mut Option<usize>,
     ) {
         let sharing = &self.tier().shared;
-        if !is_shared && !batch.is_forwarded && !sharing.has_waiting() && !self.is_given_up(&batch.request) {
-            return self.append(batch.request);
-        }
         let (group, bytes) = (batch.request.group, batch.request.batch.tail().len());
         let receivers = if is_shared { self.receivers(group, bytes) } else { Replicas::new() };
         let permits = batch.request.reply.permits();
@@ -128,15 +124,6 @@ impl Broker {
             }
         }
         self.forward(forwarded);
-    }
-
-    /// Whether a steered producer has got a timeout or closed its connection, and may write through another
-    /// node.
-    fn is_given_up(&self, AppendRequest { acks, reply, .. }: &AppendRequest) -> bool {
-        let Some(client) = reply.client().filter(|_| *acks != Acks::None) else { return false };
-        // A node that stops reads no more requests, but their clients still wait.
-        let has_left = client.reading.is_closed() && !self.dirs().is_stopping.load(Ordering::Relaxed);
-        (has_left || !reply.keep_open(Instant::now())) && !planted("forwarded-at-any-age")
     }
 
     /// A node that sends no heartbeat for this long is about to count as lost, so that its producers move.

@@ -4,7 +4,7 @@ use helix_raft::{GroupId, ReplicaId};
 
 use crate::broker::Broker;
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::reference::Replicas;
+use crate::partition::batch::reference::Replicas;
 use crate::tier::shared::SharingState;
 
 impl Broker {

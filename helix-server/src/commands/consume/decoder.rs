@@ -4,9 +4,10 @@ use serde_json::Value;
 
 use crate::commands::output::Warnings;
 use crate::decoding::{Content, Decoding, Decodings, Part, guess};
+use crate::schemas::framing::{Framed, SchemaId};
 use crate::schemas::names::context_named;
 use crate::schemas::rest::RestRequest;
-use crate::schemas::{Framed, Registry, Remarks, SchemaId};
+use crate::schemas::{Registry, Remarks};
 
 pub(super) struct Decoder {
     decodings: Decodings,

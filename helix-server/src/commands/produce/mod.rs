@@ -19,7 +19,7 @@ use super::retention::Expiry;
 use super::time;
 use crate::client::error::ClientError;
 use crate::client::producer::Producer;
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 use crate::partition::batch::codec::Record;
 use crate::partition::partitioner::partition_of;
 use lines::{BUFFER_BYTES, BadLine, Lines};

@@ -13,7 +13,8 @@ use crate::commands::output::warn;
 use crate::config::RegistryUrl;
 use crate::decoding::{Part, Side};
 use crate::partition::batch::codec::Record;
-use crate::schemas::{Encoder, Framed, TYPE_FIELD};
+use crate::schemas::framing::Framed;
+use crate::schemas::{Encoder, TYPE_FIELD};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct SubjectArgs {

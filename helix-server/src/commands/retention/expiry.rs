@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::policy::{Policy, spelled};
 use crate::client::cluster::Cluster;
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 
 /// For a topic whose settings the user may not see. Hardly any topic keeps its records for less.

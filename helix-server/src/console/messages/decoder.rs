@@ -10,7 +10,8 @@ use futures_util::future::join_all;
 
 use crate::decoding::{Content, Decodings, Part, Side};
 use crate::env::Env;
-use crate::schemas::{Framed, Registry, Remarks, Schema, SchemaId};
+use crate::schemas::framing::{Framed, SchemaId};
+use crate::schemas::{Registry, Remarks, Schema};
 
 /// The most schemas that are loaded at once. Binary data may only look as if it had one.
 const MAX_LACKING: usize = 16;

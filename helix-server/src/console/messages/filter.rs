@@ -227,7 +227,7 @@ mod tests {
     use proptest::prelude::{any, proptest};
 
     use super::*;
-    use crate::config::StoredCompression;
+    use crate::partition::batch::StoredCompression;
     use crate::partition::batch::codec::{Record, Sequence, encode};
     use crate::partition::batch::{BatchError, stored};
 

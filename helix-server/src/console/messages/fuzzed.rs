@@ -10,9 +10,9 @@ use super::found::{Form, Limits};
 use super::scan::{Fetched, Window};
 use super::selection::Direction;
 use super::shown::{Cut, Message};
-use crate::config::StoredCompression;
 use crate::console::answer::Answer;
 use crate::console::viewer::Awaited;
+use crate::partition::batch::StoredCompression;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 use crate::partition::batch::export;
 

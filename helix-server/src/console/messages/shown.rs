@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::decoder::{Decoder, Undecoded};
 use crate::decoding::{Content, Part, Side, guess};
 use crate::partition::batch::codec::Record;
-use crate::schemas::{Framed, SchemaId};
+use crate::schemas::framing::{Framed, SchemaId};
 
 /// Bytes of a value that a list shows. The rest comes on request.
 const EXCERPT_BYTES: usize = 2048;

@@ -12,6 +12,7 @@ use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, 
 use crate::coordinator::subjects::machine::{Call, Revision};
 use crate::coordinator::subjects::question::{Decision, Parsed, Rights};
 use crate::coordinator::subjects::routes::{self, Work};
+use crate::ops::logging::AUDIT;
 use crate::schemas::rest::RestResponse;
 use crate::security::acl::Operation;
 
@@ -38,7 +39,7 @@ impl SchemaRegistry {
         let _memory = if work == Work::Quick { None } else { Some(self.requests.try_acquire(bytes)?) };
         let audit = || {
             tracing::info!(
-                target: "helix_server::api::audit",
+                target: AUDIT,
                 user = sender.name(),
                 host = sender.host(),
                 method = request.method,

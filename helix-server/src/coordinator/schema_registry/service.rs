@@ -16,7 +16,7 @@ use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::coordinator::registry::Coordinators;
 use crate::coordinator::subjects::errors::{Outcome, unavailable};
 use crate::coordinator::subjects::machine::Subjects;
-use crate::schemas::SchemaId;
+use crate::schemas::framing::SchemaId;
 
 /// How long a request waits for a leader, or for the metadata.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::sender::Sender;
 use super::service::{SchemaRegistry, ValidIds};
-use crate::schemas::SchemaId;
+use crate::schemas::framing::SchemaId;
 use crate::schemas::rest::{RestRequest, encoded};
 
 /// For so long, a topic may still accept the id of a deleted version.

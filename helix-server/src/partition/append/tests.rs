@@ -6,11 +6,12 @@ use futures_util::FutureExt;
 use helix_raft::GroupId;
 
 use super::*;
+use crate::config::BrokerConfig;
 use crate::config::topic::TopicConfig;
-use crate::config::{BrokerConfig, StoredCompression, TimestampRule};
 use crate::partition::append_request::{AppendOutcome, AppendResult, append_replies};
 use crate::partition::batch::testing::BatchBuilder;
 use crate::partition::batch::{ProduceRules, validate_produce};
+use crate::partition::batch::{StoredCompression, TimestampRule};
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::producers::SequenceError;

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use super::compression::Encoder;
 use super::stored::StoredRecords;
 use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES};
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 use crate::varint;
 
 /// A record.

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameInfo};
 use zstd::zstd_safe::CParameter;
 
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 
 /// The first bytes of the framing that snappy-java (and so the Java client) uses for snappy blocks.
 pub(super) const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];

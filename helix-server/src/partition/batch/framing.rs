@@ -63,7 +63,7 @@ mod tests {
     use super::super::testing::{BatchBuilder, SnappyFraming, lenient_rules, with_checksum};
     use super::super::{BATCH_HEADER_BYTES, validate_produce};
     use super::*;
-    use crate::config::StoredCompression;
+    use crate::partition::batch::StoredCompression;
 
     fn records(compression: Compression) -> Vec<u8> {
         let batch = BatchBuilder::new().compression(compression, SnappyFraming::Xerial).build();

@@ -6,7 +6,7 @@ use super::error::{InvalidRecord, InvalidRecords, RecordFault};
 use super::schema_ids::SchemaIds;
 use super::stream::{RecordStream, StreamedRecord};
 use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, NO_TIMESTAMP, ProduceRules, framing};
-use crate::config::TimestampRule;
+use crate::partition::batch::TimestampRule;
 
 /// Checks the records of a batch in any compression. Returns their largest timestamp.
 pub(super) fn check_records(

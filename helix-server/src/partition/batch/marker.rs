@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{self, Record, Sequence};
 use super::{BATCH_HEADER_BYTES, BatchHeader, CONTROL_BIT, TRANSACTIONAL_BIT, ValidBatch};
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 
 const HEADER: &str = "h";
 const VERSION: i16 = 0;

@@ -17,6 +17,7 @@ mod lookup;
 mod marker;
 mod recompress;
 mod records;
+pub(crate) mod reference;
 pub(crate) mod remains;
 mod rules;
 mod schema_ids;
@@ -39,11 +40,10 @@ pub use self::error::{BatchError, InvalidRecord, InvalidRecords, RecordFault};
 pub(crate) use self::lookup::Lookup;
 pub use self::lookup::{TimestampedOffset, first_at_or_after, newest_record};
 pub use self::marker::{Marker, Producer};
-pub use self::rules::ProduceRules;
+pub use self::rules::{ProduceRules, StoredCompression, TimestampRule};
 pub(crate) use self::schema_ids::SchemaIds;
 pub(crate) use self::validate::{Checked, validate_fully, validate_quickly, validate_with};
 pub use self::validate::{ValidBatch, validate_produce};
-use crate::config::StoredCompression;
 
 /// The size of a batch header.
 pub const BATCH_HEADER_BYTES: usize = 61;

@@ -35,8 +35,8 @@ mod tests {
         BatchHeader, Effort, decompress, decompressor_bytes, validate_produce, validate_quickly,
     };
     use super::*;
-    use crate::config::StoredCompression;
     use crate::partition::batch::Compression;
+    use crate::partition::batch::StoredCompression;
 
     const TARGETS: [StoredCompression; 5] = [
         StoredCompression::Uncompressed,

@@ -160,7 +160,7 @@ mod tests {
     use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, lenient_rules};
     use super::super::{BatchError, ProduceRules, StoredCompression, validate_produce};
     use super::{Cursor, Source};
-    use crate::config::TimestampRule;
+    use crate::partition::batch::TimestampRule;
     use crate::varint;
 
     /// Whether the records are accepted. All compressions and both types of timestamps must agree.

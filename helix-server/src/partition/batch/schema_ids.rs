@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::error::BatchError;
 use super::records::{Front, HeaderPart};
 use super::stream::RecordStream;
-use crate::schemas::{Framed, ID_HEADERS, SchemaId};
+use crate::schemas::framing::{Framed, ID_HEADERS, SchemaId};
 
 /// For keys, and again for values.
 const MAX_IDS: usize = 1024;

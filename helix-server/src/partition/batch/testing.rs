@@ -5,7 +5,7 @@ use std::io::Write;
 use bytes::Bytes;
 
 use super::{BATCH_HEADER_BYTES, BatchHeader, Compression, ProduceRules};
-use crate::config::{StoredCompression, TimestampRule};
+use crate::partition::batch::{StoredCompression, TimestampRule};
 use crate::varint;
 
 /// The framing of snappy blocks.

@@ -13,7 +13,7 @@ use super::{
     Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES,
     TRANSACTIONAL_BIT,
 };
-use crate::config::StoredCompression;
+use crate::partition::batch::StoredCompression;
 
 /// The producer may have compressed far better. A filtered batch may have twice the size, and this much more.
 const MAX_GROWTH_BYTES: usize = 1 << 20;

@@ -11,9 +11,9 @@ use super::{
     Allowance, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CHECKSUM_FROM, Compression,
     Effort, LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, Producer, TRANSACTIONAL_BIT, patch_prefix,
 };
-use crate::config::TimestampRule;
 use crate::partition::batch::ProduceRules;
-use crate::partition::reference::Downloaded;
+use crate::partition::batch::TimestampRule;
+use crate::partition::batch::reference::Downloaded;
 
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -285,7 +285,7 @@ mod tests {
     };
     use super::super::{BatchHeader, Compression, RecordFault};
     use super::{BatchError, ProduceRules, TimestampRule, validate_produce};
-    use crate::config::StoredCompression;
+    use crate::partition::batch::StoredCompression;
 
     const NOW_MS: i64 = 1_700_000_000_000;
 

@@ -13,13 +13,14 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::*;
+use crate::config::BrokerConfig;
 use crate::config::topic::TopicConfig;
-use crate::config::{BrokerConfig, StoredCompression};
 use crate::entry::Command;
 use crate::partition::Partition;
 use crate::partition::append_request::{
     Acks, AppendError, AppendOutcome, AppendRequest, Role, append_replies,
 };
+use crate::partition::batch::StoredCompression;
 use crate::partition::batch::testing::{BatchBuilder, lenient_rules};
 use crate::partition::batch::{ValidBatch, validate_produce};
 use crate::partition::batcher::BatcherLimits;

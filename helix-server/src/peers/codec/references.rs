@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{APPEND, DecodeError, KIND_POSITION, REFERRING_APPEND};
 use crate::entry::Command;
-use crate::partition::reference::Reference;
+use crate::partition::batch::reference::Reference;
 
 /// Records that are left out. The gaps of an append are in order, and don't overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +122,7 @@ mod tests {
 
     use super::*;
     use crate::entry::EntryTag;
-    use crate::partition::reference::ObjectId;
+    use crate::partition::batch::reference::ObjectId;
 
     fn append(payloads: &[Vec<Vec<u8>>]) -> Message<Command> {
         let entry = |(index, chunks): (u64, &Vec<Vec<u8>>)| {

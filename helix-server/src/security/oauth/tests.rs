@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::*;
 
-#[path = "../../tests/support/provider.rs"]
+#[path = "../../../tests/support/provider.rs"]
 mod provider;
 use provider::Provider;
 

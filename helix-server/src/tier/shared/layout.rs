@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::queue::Waiting;
 use crate::ordered::OrderBy;
-use crate::partition::reference::{ObjectId, Reference};
+use crate::partition::batch::reference::{ObjectId, Reference};
 
 /// What one node is asked to download.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

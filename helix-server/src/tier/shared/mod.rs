@@ -22,16 +22,8 @@ use super::Tier;
 use crate::budget::Budget;
 use crate::ids::NodeId;
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::append_request::AppendRequest;
+use crate::partition::append_request::Produced;
 use crate::shard::Shards;
-
-/// A validated batch on its way to the leader's shard.
-#[derive(Debug)]
-pub(crate) struct Produced {
-    pub(crate) request: AppendRequest,
-    /// This node is a follower, and has taken the batch for the leader.
-    pub(crate) is_forwarded: bool,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct SharingState {

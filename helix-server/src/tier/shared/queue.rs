@@ -10,7 +10,7 @@ use helix_raft::{GroupId, ReplicaId, planted};
 use tokio::time::Instant;
 
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::reference::{ObjectId, Replicas};
+use crate::partition::batch::reference::{ObjectId, Replicas};
 
 /// A round takes no further batch at this size.
 const FULL_OBJECT_BYTES: usize = 8 << 20;

@@ -12,7 +12,7 @@ use super::layout::Portion;
 use crate::budget::Permit;
 use crate::ids::ClusterId;
 use crate::ops::metrics::shared_objects::Bypass;
-use crate::partition::reference::{ObjectId, Reference};
+use crate::partition::batch::reference::{ObjectId, Reference};
 use crate::peers::downloads::{Download, KEPT_TIME};
 use crate::store::StoreError;
 use crate::tier::Tier;

@@ -165,6 +165,3 @@ pub fn check_header(header_version: i16, bytes: &[u8]) -> Result<usize, GuardErr
     walker.message(&cluster::REQUEST_HEADER)?;
     Ok(bytes.len() - walker.remaining())
 }
-
-#[cfg(test)]
-mod tests;

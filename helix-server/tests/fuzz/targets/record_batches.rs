@@ -2,12 +2,12 @@
 //! search by timestamp works with every compression without allocating out of proportion.
 
 use bytes::Bytes;
-use helix_server::config::{StoredCompression, TimestampRule};
 use helix_server::partition::batch::stored::for_each_record;
 use helix_server::partition::batch::{
     Allowance, BatchError, BatchHeader, Compression, Marker, NO_TIMESTAMP, ProduceRules, Producer,
     ValidBatch, first_at_or_after, newest_record, thin, validate_produce,
 };
+use helix_server::partition::batch::{StoredCompression, TimestampRule};
 
 use super::batches::{self, NOW_MS};
 use super::cost::at_most;

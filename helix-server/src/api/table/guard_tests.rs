@@ -1,7 +1,9 @@
+//! What the guard refuses of the requests that the table serves.
+
 use kafka_protocol::messages::ApiKey;
 
-use super::*;
 use crate::api::table;
+use crate::wire::guard::{GuardError, GuardLimits, GuardReport, check_header};
 
 const LIMITS: GuardLimits = GuardLimits { max_decoded_bytes: 1 << 20 };
 

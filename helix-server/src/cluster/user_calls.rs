@@ -106,7 +106,7 @@ impl UserCalls {
     }
 
     /// Sends a request of any kind to another node, and returns the response.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         node: NodeId,
         part: UserCallPart,
