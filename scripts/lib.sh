@@ -10,6 +10,10 @@ target=${CARGO_TARGET_DIR:-$root/target}
 export CARGO_BUILD_TARGET_DIR=$target
 # Downloads and built tools, shared by all checkouts.
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
+# The sources of all crates, from the root.
+mapfile -t source_folders < <(cd "$root" && printf '%s\n' helix-*/src helix-server/crates/*/src)
+# The program's package and its parts.
+mapfile -t server_packages < <(echo helix-server && cd "$root/helix-server/crates" && printf 'helix-%s\n' *)
 # The release of Apache Kafka that Helix is compared with.
 kafka_version=4.4.0
 # librdkafka compiles sooner without debug symbols, and runs as fast.
@@ -157,11 +161,11 @@ quick_server=$target/quick/debug/helix-server
 # Says what the build costs, unless the program is newer than its sources. docs/development.md has the measurements.
 announce_build() {
     local program=$1 minutes=$2 needed_mb=$3 advice=${4:-} free_mb
-    if [ -x "$program" ] && [ -z "$(find "$root"/Cargo.* "$root"/helix-{server,raft,wal}/src -newer "$program")" ]; then
+    if [ -x "$program" ] && [ -z "$(find "$root"/Cargo.* "$root"/helix-{{server,raft,wal}/src,server/crates} -newer "$program")" ]; then
         return
     fi
     echo "Building the broker. The first build takes about $minutes minutes on 2 cores, and up to $needed_mb MB of memory."
-    echo "Much of that time passes at 'Compiling helix-server'.${advice:+ $advice}"
+    [ -z "$advice" ] || echo "$advice"
     free_mb=$(available_mb)
     if [ -z "$free_mb" ]; then
         echo "warning: the available memory is unknown. If the compiler is killed, it had too little."
@@ -201,7 +205,11 @@ cargo_test() (cd "$root" && cargo test "$test_profile" --workspace --locked "$@"
 cargo_build() (cd "$root" && cargo build "$test_profile" --workspace --locked --examples "$@")
 
 # Makes a build behave like the release build: without assertions, and so without the planted bugs.
-without_assertions=("--config=profile.dev.package.helix-"{raft,wal,server}.{debug-assertions,overflow-checks}"=false")
+without_assertions=()
+for package in helix-raft helix-wal "${server_packages[@]}"; do
+    without_assertions+=("--config=profile.dev.package.$package."{debug-assertions,overflow-checks}"=false")
+done
+unset package
 
 # Below this level, the log fills its buffers byte by byte.
 optimised_wal=--config=profile.dev.package.helix-wal.opt-level=2
@@ -228,11 +236,14 @@ gate_programs=$target/optimised/debug
 optimised() {
     # With fewer units than modules, rustc merges them by size, and a small edit changes most of them. A single build is
     # quicker with few units.
-    local units=8192
+    local units=8192 package settings=()
     [ "${CARGO_INCREMENTAL:-}" != 0 ] || units=4
+    for package in "${server_packages[@]}"; do
+        settings+=("--config=profile.dev.package.$package."{opt-level=1,codegen-units="$units"})
+    done
     speed_up_rustc
     CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/optimised "$@" \
-        "$optimised_wal" --config=profile.dev.package.helix-{server.opt-level=1,{wal,server}.codegen-units=$units}
+        "$optimised_wal" --config=profile.dev.package.helix-wal.codegen-units=$units "${settings[@]}"
 }
 
 # Sets server and HELIX_SERVER_BIN to the broker that all gates share, built if needed.

@@ -1,6 +1,6 @@
 # Alert rules for Prometheus. Scrape all nodes of a cluster in one job, whose name begins with "helix".
 # Titles in quotes are sections of operations.md, unless they name another page.
-# metrics.md lists these alerts. Update it with HELIX_REWRITE=1 cargo test -p helix-server --lib up_to_date
+# metrics.md lists these alerts. Update it with HELIX_REWRITE=1 cargo test --lib up_to_date
 groups:
   - name: helix
     rules:

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use helix_server::ops::metrics::resident_bytes;
+use helix_platform::ops::metrics::resident_bytes;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A quarter of the CPU time of small writes went into the allocator of the C library.

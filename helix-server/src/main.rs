@@ -5,17 +5,21 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use helix_platform::config::{ServerConfig, effective};
+use helix_platform::durable::layout::WAL_DIRECTORY;
+use helix_platform::durable::log_dirs::secondary;
+use helix_platform::durable::private;
+use helix_platform::env::{Env, open_files};
+use helix_platform::ops::reports::{force_election, missing_acls};
+use helix_platform::ops::{logging, metrics};
+use helix_platform::security::login::scram::{DEFAULT_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
+use helix_platform::watch;
 use helix_server::cli::{self, CliError, Command};
-use helix_server::commands::failure::Failure;
-use helix_server::commands::{doctor, password, workload};
-use helix_server::config::{ServerConfig, effective};
-use helix_server::durable::layout::WAL_DIRECTORY;
-use helix_server::durable::{private, secondary};
-use helix_server::env::{Env, open_files};
-use helix_server::ops::{force_election, logging, metrics, missing_acls};
-use helix_server::security::scram::{DEFAULT_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
-use helix_server::{node, watch};
+use helix_server::{doctor, node};
+use helix_tools::commands::failure::Failure;
+use helix_tools::commands::input::password;
+use helix_tools::commands::workload;
 use helix_wal::disk::RealDisk;
 use helix_wal::inspect::{self, DumpOptions, VerifyReport};
 use tokio::signal::unix::{SignalKind, signal};
@@ -311,7 +315,7 @@ fn verify_all(data_dir: &Path, log: &RealDisk) -> std::io::Result<(VerifyReport,
 
 fn verify(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
     let mut report = inspect::verify(log)?;
-    let loss = helix_server::durable::inventory::find_loss(&RealDisk::new(data_dir)?, log)?;
+    let loss = helix_platform::durable::inventory::find_loss(&RealDisk::new(data_dir)?, log)?;
     report.problems.extend(loss.map(|loss| loss.to_string()));
     Ok(report)
 }

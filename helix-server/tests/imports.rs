@@ -8,61 +8,64 @@ use std::path::{Path, PathBuf};
 use syn::visit::{self, Visit};
 use syn::{Attribute, ItemMod, ItemUse, UseTree, Visibility};
 
-/// The layers of helix-server, highest first. A module imports from its own layer and from those below.
-const LAYERS: &[&[&str]] = &[
-    &["main", "cli"],
-    &["commands"],
-    &["backup"],
-    &["mirror"],
-    &["client"],
-    &["node"],
-    &["console"],
-    &["net", "decoding"],
-    &["monitor"],
-    &["api"],
-    &["recovery"],
-    &["coordinator"],
-    &["broker"],
-    &["tier"],
-    &["shard"],
-    &["log_dirs"],
-    &["controller"],
-    &["cluster", "founding"],
-    &["peers"],
-    &["partition"],
-    &["wire", "store"],
-    &["ops", "env", "durable", "schemas"],
-    &["config", "security"],
-    &[
-        "backoff",
-        "budget",
-        "entry",
-        "ids",
-        "invariant",
-        "levels",
-        "log_limit",
-        "cpu_time",
-        "long_work",
-        "manual",
-        "ordered",
-        "pattern",
-        "pieces",
-        "polling",
-        "secrets",
-        "text_file",
-        "varint",
-        "versioned",
-        "watch",
-    ],
+/// The top modules of a crate, highest first. A module imports from its own layer and from those below.
+type Layers = &'static [&'static [&'static str]];
+
+/// The crates that have layers. Cargo keeps the order between crates.
+const LAYERS: &[(&str, Layers)] = &[
+    ("helix-server", &[&["main", "allocator", "program_pages"], &["cli"], &["doctor"], &["node"]]),
+    ("helix-server/crates/tools", &[&["commands"], &["backup"], &["mirror"], &["client"]]),
+    ("helix-server/crates/api", &[&["net"], &["monitor"], &["handlers"]]),
+    ("helix-server/crates/broker", &[&["decoding"], &["recovery"], &["coordinator"], &["broker"]]),
+    (
+        "helix-server/crates/replication",
+        &[
+            &["tier"],
+            &["shard"],
+            &["log_dirs"],
+            &["controller"],
+            &["cluster", "founding"],
+            &["peers"],
+            &["partition"],
+        ],
+    ),
+    (
+        "helix-server/crates/platform",
+        &[&["store"], &["ops", "env", "durable"], &["config", "security"], SHARED_TYPES],
+    ),
 ];
 
-/// Imports against that direction that are there for a reason: (file, imported file, reason).
-const EXCEPTIONS: &[(&str, &str, &str)] = &[];
+const SHARED_TYPES: &[&str] = &[
+    "backoff",
+    "budget",
+    "cpu_time",
+    "entry",
+    "ids",
+    "invariant",
+    "levels",
+    "log_limit",
+    "long_work",
+    "manual",
+    "ordered",
+    "polling",
+    "secrets",
+    "text_file",
+    "variants",
+    "versioned",
+    "watch",
+];
 
 /// Files that may import each other in one circle. More can only be understood all at once.
 const MAX_FILES_IN_CIRCLE: usize = 4;
 
-const CRATES: &[&str] = &["helix-raft", "helix-wal", "helix-server", "helix-workload"];
+const CRATES_WITHOUT_LAYERS: &[&str] = &[
+    "helix-raft",
+    "helix-wal",
+    "helix-workload",
+    "helix-server/crates/console",
+    "helix-server/crates/kafka",
+    "helix-server/crates/schemas",
+];
 
 /// A module: its names from the root of its crate.
 type ModulePath = Vec<String>;
@@ -265,34 +268,26 @@ fn shown(module: &ModulePath) -> String {
     if module.is_empty() { "lib".to_owned() } else { module.join("/") }
 }
 
-fn layer_of(module: &ModulePath) -> Option<usize> {
+fn layer_of(layers: Layers, module: &ModulePath) -> Option<usize> {
     let top = module.first()?;
-    let layer = LAYERS.iter().position(|layer| layer.contains(&top.as_str()));
+    let layer = layers.iter().position(|layer| layer.contains(&top.as_str()));
     Some(layer.unwrap_or_else(|| panic!("{top} has no place in LAYERS: give it one")))
 }
 
 #[test]
 fn layers_import_only_from_those_below() {
-    let server = Crate::read("helix-server");
-    let mut used = BTreeSet::new();
     let mut against = String::new();
-    for (from, targets) in server.imports() {
-        for (to, names) in targets {
-            let (Some(upper), Some(lower)) = (layer_of(from), layer_of(to)) else { continue };
-            if upper <= lower {
-                continue;
-            }
-            let (from, to) = (shown(from), shown(to));
-            match EXCEPTIONS.iter().position(|exception| (exception.0, exception.1) == (&*from, &*to)) {
-                Some(exception) => {
-                    used.insert(exception);
+    for (name, layers) in LAYERS {
+        for (from, targets) in Crate::read(name).imports() {
+            for (to, names) in targets {
+                if layer_of(layers, from).zip(layer_of(layers, to)).is_some_and(|(own, other)| own > other) {
+                    writeln!(against, "{name}: {} imports from {}: {names:?}", shown(from), shown(to))
+                        .unwrap();
                 }
-                None => writeln!(against, "{from} imports from {to}: {names:?}").unwrap(),
             }
         }
     }
     assert!(against.is_empty(), "imports against the direction of LAYERS:\n{against}");
-    assert_eq!(used.len(), EXCEPTIONS.len(), "an exception is not needed any more");
 }
 
 /// Groups of files of which each reaches every other by imports (Kosaraju's algorithm).
@@ -330,7 +325,7 @@ fn circles<'a>(imports: &Imports<'a>) -> Vec<BTreeSet<&'a ModulePath>> {
 #[test]
 fn no_circle_of_imports_is_large() {
     let mut large = String::new();
-    for name in CRATES {
+    for name in LAYERS.iter().map(|(name, _)| name).chain(CRATES_WITHOUT_LAYERS) {
         let read = Crate::read(name);
         let imports = read.imports();
         for circle in circles(&imports).into_iter().filter(|circle| circle.len() > MAX_FILES_IN_CIRCLE) {

@@ -8,7 +8,7 @@ mod message;
 mod support;
 
 use futures_util::future::join_all;
-use helix_server::partition::batch::BatchHeader;
+use helix_kafka::batch::BatchHeader;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_commit_request::{
@@ -22,12 +22,11 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use tokio::net::TcpStream;
-
 use message::{MessageId, NOT_IDEMPOTENT};
 use support::allocations::{held, take_peak, take_totals};
 use support::node::{ANY_TIME, Node, call, until};
 use support::records::expanding;
+use tokio::net::TcpStream;
 
 const TOPIC: &str = "topic";
 const PARTITIONS: i32 = 50;

@@ -7,13 +7,12 @@
 mod support;
 
 use bytes::Bytes;
-use helix_server::api::table::{check, with_valid_texts};
-use helix_server::wire::frame::head_version;
-use helix_server::wire::guard::{GuardLimits, check_header};
+use helix_api::handlers::table::{check, with_valid_texts};
+use helix_kafka::wire::frame::head_version;
+use helix_kafka::wire::guard::{GuardLimits, check_header};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::StrBytes;
 use proptest::prelude::*;
-
 use support::requests::{api_versions, decode, encoded, every_version, guard_holds, sample};
 
 const LIMITS: GuardLimits = GuardLimits { max_decoded_bytes: 1 << 20 };

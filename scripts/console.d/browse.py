@@ -19,7 +19,7 @@ from measure import measure
 from playwright.sync_api import Page, Route, expect, sync_playwright
 from user import User
 
-PAGE = Path(__file__).parents[2] / "helix-server/src/console/page"
+PAGE = Path(__file__).parents[2] / "helix-server/crates/console/src/page"
 
 # Later steps use what earlier ones have written. Alarms that need time to appear come late.
 WITH_CONSUMERS: list[Callable[[User], None]] = [

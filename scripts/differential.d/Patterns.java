@@ -11,7 +11,7 @@ import java.util.stream.Collectors;
  * Prints RE2/J's answers for generated patterns, the same in each run. The argument is their number. A line has the
  * pattern, whether it is valid, names that it matches, and names that it doesn't.
  *
- * <p>helix-server/src/pattern/re2j.jsonl is the output for 500.
+ * <p>helix-server/crates/kafka/src/pattern/re2j.jsonl is the output for 500.
  */
 public class Patterns {
     static final Random RANDOM = new Random(1);

@@ -3,7 +3,7 @@
 import js from "@eslint/js";
 import globals from "globals";
 
-const served = ["helix-server/src/**/*.{js,mjs}"];
+const served = ["helix-server/crates/console/src/page/**/*.{js,mjs}"];
 
 export default [
   js.configs.recommended,

@@ -18,35 +18,37 @@ files_with() { grep -rlE --include '*.rs' "$@"; }
 # The formats on disk and between nodes. They are spread over the broker, so this names the parts that have none. Even
 # there, a file counts once it encodes something, has a type that can be decoded, or asks for the feature level.
 guarded_by_upgrade() {
-    local without_formats='^helix-server/src/(api|cli|client|commands|console|decoding|ops|pattern|schemas)[/.]'
-    files_in helix-{raft,server,wal}/src | grep -vE "$without_formats"
-    files_with 'Deserialize|postcard|versioned|\b(Level|Protocol)::' helix-server/src
-    files_in Cargo.{lock,toml} helix-*/Cargo.toml scripts/{cluster,upgrade} helix-workload/src/{*.rs,groups,transactions}
+    local without_formats='^helix-server/(src/(cli|doctor)|crates/(console|schemas)/'
+    without_formats+='|crates/[a-z]+/src/(client|commands|decoding|handlers|ops|pattern)/)'
+    files_in helix-{raft,server,wal}/src helix-server/crates/*/src | grep -vE "$without_formats"
+    files_with 'Deserialize|postcard|versioned|\b(Level|Protocol)::' helix-server/{src,crates}
+    files_in Cargo.{lock,toml} helix-*/Cargo.toml helix-server/crates/*/Cargo.toml scripts/{cluster,upgrade} \
+        helix-workload/src/{*.rs,groups,transactions}
 }
 
 # Only comments with a link, a tag or an example can cause a warning.
 guarded_by_doc() {
-    files_with '^\s*//[/!].*(\[|<|://|```)' helix-*/src
-    files_in Cargo.toml helix-*/src/lib.rs
+    files_with '^\s*//[/!].*(\[|<|://|```)' "${source_folders[@]:?}"
+    files_in Cargo.toml "${source_folders[@]/%//lib.rs}"
 }
 
 # The benchmark, and the metrics that it reads.
 guarded_by_measurements() {
     files_in helix-workload/src/compare helix-workload/src/*.rs helix-workload/src/{flood,groups,transactions} \
         helix-workload/tests/{benchmark.rs,cluster/compare.rs,cluster/idle_cost.rs,steady_state_throughput.rs,support} \
-        helix-server/src/ops/metrics{,.rs}
+        helix-server/crates/platform/src/ops/metrics
 }
 
 # The packages' scripts and files, and the settings, start-up and metrics that these rely on.
 guarded_by_packages() {
     files_in scripts/package scripts/package.d .dockerignore Containerfile docs/{compose,kubernetes.yml,monitoring,start.md} \
-        helix-server/src/{cli,cli.rs,config,founding,founding.rs,main.rs,ops}
+        helix-server/src/{cli,main.rs} helix-server/crates/{platform/src/{config,ops},replication/src/founding}
 }
 
 guarded_by_quick_broker() {
     files_in scripts/{cluster,helix-server,lib.sh,run} scripts/test.d/{profile.toml,quick-broker} Cargo.toml \
-        helix-*/{Cargo.toml,src/planted.rs} helix-server/build.rs
-    files_with 'debug_assertions|HELIX_PLANTED' helix-*/src
+        helix-*/{Cargo.toml,src/planted.rs} helix-server/{build.rs,crates/*/Cargo.toml}
+    files_with 'debug_assertions|HELIX_PLANTED' "${source_folders[@]}"
 }
 
 # guarded_files NAME

@@ -3,11 +3,11 @@
 # in turn, and check the whole build before each.
 
 # build_tests CARGO-ARGUMENT...
-# Prints "PACKAGE/NAME PATH" for each test program, unless its Cargo.toml says `test = false`.
+# Prints "PACKAGE/NAME PATH" for each test program, unless its Cargo.toml says `test = false`. PACKAGE is the package's folder.
 build_tests() {
-    local artifact='"manifest_path":"[^"]*/([^/"]+)/Cargo.toml".*"name":"([^"]+)".*"test":true},"profile"'
+    local artifact='"manifest_path":"[^"]*/(helix-[a-z]+(/crates/[a-z]+)?)/Cargo.toml".*"name":"([^"]+)".*"test":true},"profile"'
     artifact+='.*"test":true},"features".*"executable":"([^"]+)"'
-    cargo_test --no-run --message-format json-render-diagnostics "$@" | sed -En "s|.*$artifact.*|\1/\2 \3|p" | sort
+    cargo_test --no-run --message-format json-render-diagnostics "$@" | sed -En "s|.*$artifact.*|\1/\3 \4|p" | sort
 }
 
 # Prints cargo's arguments for all tests that link a library: those of a plain `cargo test`, except the unit tests.

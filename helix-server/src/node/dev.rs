@@ -5,10 +5,11 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
-use super::storage::OpenStorageError;
-use crate::broker::Broker;
-use crate::config::{HostPort, ServerConfig};
-use crate::watch;
+use helix_broker::broker::Broker;
+use helix_platform::config::{HostPort, ServerConfig};
+use helix_platform::watch;
+
+use super::start::storage::OpenStorageError;
 
 /// Removed when it is dropped.
 pub(super) struct TemporaryDirectory(PathBuf);

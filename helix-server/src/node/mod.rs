@@ -1,114 +1,72 @@
 //! Runs one node: opens the disk, finds the cluster, starts the shards and serves clients. Before it stops,
 //! the node hands over its leaderships.
 
-mod adopted_dirs;
-mod announcements;
-mod arbitration;
-mod broker_parts;
 mod can_stop;
-mod catching_up;
-mod closed_start;
-mod cluster_reconciler;
-mod cluster_recovery;
-mod cut_links;
 mod dev;
-mod dir_balance;
-mod dir_copy;
-mod dir_moves;
-mod dir_return;
-mod dir_watch;
 mod disk;
-mod engine;
-mod erasure;
-mod events;
-mod expected_cluster;
-pub mod force_election;
-mod force_repair;
-mod foreign_peers;
-mod hand_over;
 mod health;
-mod introductions;
-mod joining;
-mod last_start;
-mod late_dir;
-mod leader_return;
-pub mod listeners;
-mod log_jobs;
-mod mover;
-mod notes;
+pub(crate) mod leadership;
+pub(crate) mod log_dirs;
+pub(crate) mod moves;
 mod object_deletion;
-mod outages;
-mod own_directory;
-mod partition_names;
+mod pairs;
 mod parts;
+pub(crate) mod peers;
 mod raise_levels;
-mod reclaim;
-pub mod reconcile;
-mod refill;
-mod registration;
-mod replacing_disk;
-mod replanning;
-mod scrubber;
-mod secondary_dirs;
-mod storage;
-mod stored_logs;
+pub(crate) mod reconcile;
+pub(crate) mod recovery;
+pub mod start;
 mod supervisor;
-mod suspect_log_keeper;
-mod takeover;
-mod upkeep;
-mod wal_opener;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use can_stop::CanStop;
+use disk::DiskWatch;
 use futures_util::future::BoxFuture;
+use helix_api::handlers::Services;
+use helix_api::handlers::table::SERVED;
+use helix_api::monitor::recorder::Recorder;
+use helix_broker::broker::Broker;
+use helix_broker::broker::producer_ids::ProducerIds;
+use helix_console::{Console, OpenAddresses};
+use helix_platform::config::live::LiveConfig;
+use helix_platform::config::{ServerConfig, WriteDurability};
+use helix_platform::durable::removed;
+use helix_platform::durable::votes::writer::VoteWriter;
+use helix_platform::env::{Env, Job, PeerListener, Task};
+use helix_platform::ops::conditions::{Condition, Finding, Fitness, fitness_of};
+use helix_platform::ops::fatal::Fatal;
+use helix_platform::ops::http::HttpState;
+use helix_platform::ops::metrics::Metrics;
+use helix_platform::ops::readiness::{Readiness, ReadinessCheck, STOPPING, Turn};
+use helix_platform::ops::reports::recovery_plan::REMOVED_DIRECTORY_ADVICE;
+use helix_platform::security::listener::{Security, SecurityError};
+use helix_platform::watch;
+use helix_replication::controller::commands::METADATA_GROUP;
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::levels::migration;
+use helix_replication::shard::Shards;
+use helix_replication::shard::mailbox::Mailboxes;
+pub use parts::NodeError;
+use parts::Parts;
+use peers::events::Delivery;
+use recovery::cluster_recovery::ClusterRecovery;
+use recovery::force_election::Recovery;
+use start::closed_start::ClosedStart;
+use start::engine::Engine;
+use start::joining::Joined;
+pub use start::last_start::check_last_start;
+use start::listeners::{ListenError, Listeners, TcpListeners};
+pub use start::own_directory::check_directory;
+pub(crate) use start::own_directory::check_log_dirs;
+use start::registration::Registration;
+use supervisor::NodeSupervisor;
 use tracing::{error, info, warn};
 
 use self::health::HealthWatch;
-use crate::api::Services;
-use crate::api::table::SERVED;
-use crate::broker::Broker;
-use crate::broker::producer_ids::ProducerIds;
-use crate::config::live::LiveConfig;
-use crate::config::{ServerConfig, WriteDurability};
-use crate::console::{Console, OpenAddresses};
-use crate::controller::commands::METADATA_GROUP;
-use crate::controller::image::ClusterImage;
-use crate::controller::migration;
-use crate::durable::removed;
-use crate::durable::vote_writer::VoteWriter;
-use crate::env::{Env, Job, PeerListener, Task};
-use crate::monitor::recorder::Recorder;
-use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
-use crate::ops::fatal::Fatal;
-use crate::ops::http::HttpState;
-use crate::ops::metrics::Metrics;
-use crate::ops::readiness::{Readiness, ReadinessCheck, STOPPING, Turn};
-use crate::ops::recovery_plan::REMOVED_DIRECTORY_ADVICE;
-use crate::security::listener::{Security, SecurityError};
-use crate::shard::Shards;
-use crate::shard::mailbox::Mailboxes;
-use crate::watch;
-use can_stop::CanStop;
-use closed_start::ClosedStart;
-use cluster_recovery::ClusterRecovery;
-use disk::DiskWatch;
-use engine::Engine;
-use events::Delivery;
-use force_election::Recovery;
-use joining::Joined;
-use listeners::{ListenError, Listeners, TcpListeners};
-use parts::Parts;
-use registration::Registration;
-use supervisor::NodeSupervisor;
-
-pub use last_start::check_last_start;
-pub(crate) use own_directory::check_log_dirs;
-pub use own_directory::{DataElsewhere, check_directory};
-pub use parts::NodeError;
-pub use storage::OpenStorageError;
 
 /// How long a stopping node waits for a stalled disk.
 const STALLED_STOP_LIMIT: Duration = Duration::from_secs(10);
@@ -171,8 +129,8 @@ async fn run_node(
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
-    own_directory::check_cluster(&parts.config)?;
-    let storage = storage::open(&parts)?;
+    start::own_directory::check_cluster(&parts.config)?;
+    let storage = start::storage::open(&parts)?;
     if storage.is_removed()? && !helix_raft::planted("removal-is-forgotten") {
         warn!(
             "if the node was given up by mistake, delete the file `{}` in its data directory",
@@ -180,7 +138,7 @@ async fn run_node(
         );
         return Err(NodeError::Removed(parts.config.node_id));
     }
-    let storage = last_start::recall(&parts, storage).await?;
+    let storage = start::last_start::recall(&parts, storage).await?;
     let disk = DiskWatch::start(&parts, &storage.dirs);
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
@@ -196,7 +154,7 @@ async fn run_node(
     let result = async {
         let joined = tokio::select! {
             biased;
-            joined = joining::join(&parts, storage, peer_listener, security.peers().cloned()) => joined?,
+            joined = start::joining::join(&parts, storage, peer_listener, security.peers().cloned()) => joined?,
             reason = parts.supervisor.job_failed() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
@@ -232,7 +190,7 @@ fn new_parts(env: Env, config: Arc<ServerConfig>, shards: Shards) -> Parts {
         saved_logs: watch::Sender::new(BTreeSet::new()),
         obstacle: watch::Sender::new(None),
         unmigrated_level: OnceLock::new(),
-        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
+        foreign_peers: Arc::new(start::foreign_peers::ForeignPeers::new(&config)),
         leaders: Arc::default(),
         partitions: Arc::default(),
         liveness: Arc::default(),
@@ -325,7 +283,7 @@ pub fn check_files(env: &Env, config: &ServerConfig) -> Result<Vec<String>, Secu
 /// If an object can't be written, read, listed or deleted, or the store ignores conditional writes.
 pub fn check_store(env: &Env, config: &ServerConfig) -> std::io::Result<()> {
     let Some(url) = &config.broker.remote_store else { return Ok(()) };
-    crate::tier::remote::check(env, &url.0)
+    helix_replication::tier::remote::check(env, &url.0)
         .map_err(|why| std::io::Error::other(format!("--remote-store: {why}")))
 }
 
@@ -364,7 +322,7 @@ fn serve_health(
     let (liveness, image) = (Arc::clone(&parts.liveness), Arc::clone(&parts.image));
     let (disk, disk_space) = (progress.disk.reports(), progress.disk.reports());
     parts.metrics.watch_disk(move || disk_space().space);
-    let (awaited, foreign_peers) = (joining::awaited(&parts.config), Arc::clone(&parts.foreign_peers));
+    let (awaited, foreign_peers) = (start::joining::awaited(&parts.config), Arc::clone(&parts.foreign_peers));
     let health = Arc::clone(&parts.health);
     let serving: Arc<ReadinessCheck> = Arc::new(move || {
         let mut reasons = Vec::new();
@@ -376,7 +334,7 @@ fn serve_health(
             Phase::Stopping => reasons.push(STOPPING.to_owned()),
             // A full node can't catch up, but it serves reads, and the deletions that free its disk.
             Phase::Serving if fitness_of(&health.view().own.findings) == Fitness::Full => {}
-            Phase::Serving => reasons.extend(catching_up::reason(lagging.get())),
+            Phase::Serving => reasons.extend(start::catching_up::reason(lagging.get())),
         }
         if leaders.get(METADATA_GROUP).is_none_or(|info| info.leader.is_none()) {
             reasons.push("no leader of the cluster's metadata is known".to_owned());
@@ -474,18 +432,18 @@ async fn serve(
     let Joined { mut storage, events, peers, founded } = joined;
     parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
     let (locks, votes) = (std::mem::take(&mut storage.directories), Arc::clone(&storage.votes));
-    let engine = engine::start(parts, storage, &founded, peers, mailboxes)?;
+    let engine = start::engine::start(parts, storage, &founded, peers, mailboxes)?;
     parts.supervisor.require_essential_jobs(true);
     let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
-    let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, founded.clone()) };
-    let services = broker_parts::services(Arc::new(broker), &security);
+    let broker = Broker { parts: start::broker_parts::gather(parts, &engine, producer_ids, founded.clone()) };
+    let services = start::broker_parts::services(Arc::new(broker), &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
 
     joined_cluster(parts, &console, &engine, &services);
     let health = progress.watch_health(parts, &services);
     let (stop_coordinators, coordinators_stop) = watch::channel(false);
     let coordinators =
-        parts.env.start_job(Job::Coordinators, broker_parts::coordinate(&services, coordinators_stop));
+        parts.env.start_job(Job::Coordinators, start::broker_parts::coordinate(&services, coordinators_stop));
     let registration = Registration::new(parts, &engine, &founded);
     let mut has_left = parts.has_left.subscribe();
     let outcome = async {
@@ -503,7 +461,7 @@ async fn serve(
         let accepting = listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?;
         let clients = parts.env.start_job(Job::KafkaListener, accepting);
         phase.send_replace(Phase::Serving);
-        let upkeep = upkeep::start(parts, &engine, &services, registration, progress.lagging);
+        let upkeep = start::upkeep::start(parts, &engine, &services, registration, progress.lagging);
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, &services.broker, stop).await;
@@ -517,7 +475,7 @@ async fn serve(
             warn!("{REMOVED_DIRECTORY_ADVICE}");
             clients.abort();
         } else if outcome.is_ok() {
-            hand_over::run(parts, &engine).await;
+            leadership::hand_over::run(parts, &engine).await;
             // Group members may wait for each other much longer than the node waits for its connections.
             stop_coordinators.send_replace(true);
             stop_clients.send_replace(true);
@@ -554,12 +512,12 @@ async fn open(
     broker: &Broker,
     registration: &Registration,
 ) -> Result<(), NodeError> {
-    replacing_disk::wait(parts, engine, broker).await;
+    start::replacing_disk::wait(parts, engine, broker).await;
     let advice = match parts.unmigrated_level.get() {
         Some(stored) => {
             Some(migration::advice_without_majority(*stored, parts.config.levels.lowest_served()))
         }
-        None => replacing_disk::advice(parts, engine, broker),
+        None => start::replacing_disk::advice(parts, engine, broker),
     };
     registration.register(parts, engine, advice.as_deref()).await?;
     ClosedStart { parts, engine, broker }.wait().await?;
@@ -577,7 +535,7 @@ fn begin_shutdown(parts: &Parts, phase: &watch::Sender<Phase>) {
 
 /// Lets the HTTP routes answer for the cluster.
 fn joined_cluster(parts: &Parts, console: &Console, engine: &Engine, services: &Arc<Services>) {
-    broker_parts::watch_metrics(parts, services, &engine.cluster);
+    start::broker_parts::watch_metrics(parts, services, &engine.cluster);
     parts.can_stop.join(engine.me, services);
     parts.recovery.join(engine.me.replica, services);
     parts.cluster_recovery.join(services);
@@ -616,7 +574,7 @@ async fn shut_down(parts: &Parts, engine: Engine, votes: &Arc<VoteWriter>) -> Re
     engine.cluster.shutdown().await;
     let mut state = engine.suspect_log_keeper.await.map_err(|error| NodeError::Fatal(error.to_string()))?;
     let (wal, votes) = (engine.dirs.primary().wal.clone(), Arc::clone(votes));
-    let others = dir_watch::close(&engine.dirs, state.directories()).await;
+    let others = log_dirs::dir_watch::close(&engine.dirs, state.directories()).await;
     let closing = move || {
         votes.close();
         state.record_directories(&others)?;

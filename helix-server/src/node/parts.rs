@@ -4,36 +4,35 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use helix_platform::config::ServerConfig;
+use helix_platform::config::live::LiveConfig;
+use helix_platform::durable::state::file::WriteStateError;
+use helix_platform::env::Env;
+use helix_platform::ids::{GroupId, NodeId};
+use helix_platform::levels::Level;
+use helix_platform::ops::fatal::Fatal;
+use helix_platform::ops::metrics::Metrics;
+use helix_platform::ops::readiness::ReadyClock;
+use helix_platform::security::acl::authorizer::DenialLog;
+use helix_platform::watch;
+use helix_replication::cluster::NodeLiveness;
+use helix_replication::cluster::health::Health;
+use helix_replication::cluster::leaders::LeaderTable;
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::partition::table::PartitionTable;
+use helix_replication::peers::handshake::hello::Refusal;
+use helix_replication::peers::heartbeats::board::DigestBoard;
+use helix_replication::shard::Shards;
 use thiserror::Error;
 
 use super::can_stop::CanStop;
-use super::cluster_recovery::ClusterRecovery;
-use super::force_election::Recovery;
-use super::foreign_peers::ForeignPeers;
-use super::listeners::ListenError;
-use super::storage::OpenStorageError;
+use super::recovery::cluster_recovery::ClusterRecovery;
+use super::recovery::force_election::Recovery;
+use super::start::foreign_peers::ForeignPeers;
+use super::start::listeners::ListenError;
+use super::start::storage::OpenStorageError;
+use super::start::wal_opener::WalOpener;
 use super::supervisor::NodeSupervisor;
-use super::wal_opener::WalOpener;
-use crate::cluster::NodeLiveness;
-use crate::cluster::health::Health;
-use crate::cluster::leaders::LeaderTable;
-use crate::config::ServerConfig;
-use crate::config::live::LiveConfig;
-use crate::controller::image::ClusterImage;
-use crate::durable::state_file::WriteStateError;
-use crate::env::Env;
-use crate::ids::GroupId;
-use crate::ids::NodeId;
-use crate::levels::Level;
-use crate::ops::fatal::Fatal;
-use crate::ops::metrics::Metrics;
-use crate::ops::readiness::ReadyClock;
-use crate::partition::table::PartitionTable;
-use crate::peers::board::DigestBoard;
-use crate::peers::hello::Refusal;
-use crate::security::authorizer::DenialLog;
-use crate::shard::Shards;
-use crate::watch;
 
 /// Why a node does not start, or stopped by itself.
 #[derive(Debug, Error)]
@@ -43,19 +42,19 @@ pub enum NodeError {
     Listen(#[from] ListenError),
     /// A certificate or the users file can't be used.
     #[error(transparent)]
-    Security(#[from] crate::security::listener::SecurityError),
+    Security(#[from] helix_platform::security::listener::SecurityError),
     /// The data directory can't be opened.
     #[error(transparent)]
     Storage(#[from] OpenStorageError),
     /// `--peers` does not match the stored cluster.
     #[error(transparent)]
-    Conflict(#[from] crate::founding::PeersConflict),
+    Conflict(#[from] helix_replication::founding::PeersConflict),
     /// The data directory is not that of the node's cluster.
     #[error("{0}")]
     UnexpectedDirectory(String),
     /// The connections to other nodes can't be started.
     #[error(transparent)]
-    Peers(#[from] crate::peers::StartPeersError),
+    Peers(#[from] helix_replication::peers::StartPeersError),
     /// The state file can't be written.
     #[error(transparent)]
     State(#[from] WriteStateError),
@@ -70,7 +69,7 @@ pub enum NodeError {
     NeedsMigration(String),
     /// The cluster refused this node.
     #[error("the cluster refused this node: {0}")]
-    Refused(crate::controller::commands::CommandError),
+    Refused(helix_replication::controller::commands::CommandError),
     /// The node has left its cluster.
     #[error("{}", Refusal::Removed { node: *.0 })]
     Removed(NodeId),
@@ -86,7 +85,7 @@ impl NodeError {
 }
 
 /// State that all parts of the node share.
-pub(super) struct Parts {
+pub(crate) struct Parts {
     /// A random number that no other process has.
     pub(super) process: u64,
     pub(super) env: Env,

@@ -5,23 +5,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use helix_broker::broker::Broker;
+use helix_broker::broker::controller::Controller;
+use helix_platform::config::ServerConfig;
+use helix_platform::config::live::LiveConfig;
+use helix_platform::durable::founded::FoundedCluster;
+use helix_platform::ids::ReplicaId;
+use helix_platform::levels::Levels;
+use helix_replication::cluster::ClusterLink;
+use helix_replication::cluster::leaders::LeaderTable;
+use helix_replication::controller::commands::{BaseCommand, LevelChange, METADATA_GROUP};
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::levels;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::engine::Engine;
 use super::parts::Parts;
-use crate::broker::Broker;
-use crate::broker::controller::Controller;
-use crate::cluster::ClusterLink;
-use crate::cluster::leaders::LeaderTable;
-use crate::config::ServerConfig;
-use crate::config::live::LiveConfig;
-use crate::controller::commands::{BaseCommand, LevelChange, METADATA_GROUP};
-use crate::controller::image::ClusterImage;
-use crate::controller::levels;
-use crate::durable::founded::FoundedCluster;
-use crate::ids::ReplicaId;
-use crate::levels::Levels;
+use super::start::engine::Engine;
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -9,28 +9,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use helix_platform::config::live::{Altered, LiveConfig};
+use helix_platform::config::topic::TopicConfig;
+use helix_platform::config::{BrokerConfig, HostPort};
+use helix_platform::durable::founded::FoundedCluster;
+use helix_platform::durable::state::suspect::SuspectLogUpdate;
+use helix_platform::ids::NodeId;
+use helix_platform::watch;
 use helix_raft::{GroupId, Incarnation, Index, Position, ReplicaId, planted};
+use helix_replication::cluster::ClusterLink;
+use helix_replication::controller::commands::{BrokerRegistration, METADATA_GROUP};
+use helix_replication::controller::image::topics::TopicChange;
+use helix_replication::controller::image::{ClusterImage, PartitionImage, TopicImage, internal_topics};
+use helix_replication::controller::levels::{cluster_size, metadata_replicas};
+use helix_replication::peers::RegisteredNode;
+use helix_replication::shard::Shards;
+use helix_replication::shard::mailbox::{MoveMessage, WantedPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 use uuid::Uuid;
-
-use crate::cluster::ClusterLink;
-use crate::config::live::{Altered, LiveConfig};
-use crate::config::topic::TopicConfig;
-use crate::config::{BrokerConfig, HostPort};
-use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
-use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
-use crate::controller::internal_topics;
-use crate::controller::levels::{cluster_size, metadata_replicas};
-use crate::controller::topics::TopicChange;
-use crate::durable::founded::FoundedCluster;
-use crate::durable::suspect::SuspectLogUpdate;
-use crate::ids::NodeId;
-use crate::peers::RegisteredNode;
-use crate::shard::Shards;
-use crate::shard::mailbox::{MoveMessage, WantedPartition};
-use crate::watch;
 
 /// Pause between two rounds of deletions and releases. Each round writes a checkpoint of all metadata, so
 /// topics that are deleted one by one share it.
@@ -550,8 +548,9 @@ impl Reconciler {
 
 #[cfg(test)]
 mod tests {
+    use helix_replication::controller::image::internal_topics::GROUPS_TOPIC;
+
     use super::*;
-    use crate::controller::internal_topics::GROUPS_TOPIC;
 
     #[test]
     fn retention_does_not_apply_to_internal_topics() {

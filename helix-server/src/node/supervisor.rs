@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use helix_platform::env::{Job, Supervisor};
+use helix_platform::ids::NodeId;
+use helix_platform::ops::conditions::{Condition, Finding};
+use helix_platform::ops::fatal::Fatal;
+use helix_platform::ops::metrics::Metrics;
+use helix_platform::watch;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
-
-use crate::env::{Job, Supervisor};
-use crate::ids::NodeId;
-use crate::ops::conditions::{Condition, Finding};
-use crate::ops::fatal::Fatal;
-use crate::ops::metrics::Metrics;
-use crate::watch;
 
 /// How long the condition names a job after its last panic. The alert `HelixPanic` lasts as long.
 const CONDITION_LASTS: Duration = Duration::from_secs(3600);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use kafka_protocol::messages::share_fetch_request::FetchPartition;
 use kafka_protocol::messages::{
     ApiKey, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse, ShareFetchRequest,

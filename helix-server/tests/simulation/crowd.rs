@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use helix_server::watch;
+use helix_platform::watch;
 use tokio::task::JoinSet;
 
 use crate::clients::call::Nodes;

@@ -28,11 +28,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use explore::Summary;
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use rand::RngExt;
-
-use explore::Summary;
 use world::Outcome;
 
 /// Without a terminal, a line reports the progress this often.

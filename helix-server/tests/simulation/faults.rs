@@ -7,7 +7,7 @@ mod lost_machines;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IteratorRandom, SliceRandom};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
 
-use helix_server::env::Job;
+use helix_platform::env::Job;
 use parking_lot::Mutex;
 
 #[derive(Default)]

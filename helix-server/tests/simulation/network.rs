@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use helix_server::env::{PeerConnection, PeerListener, PeerStream};
-use helix_server::peers::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
+use helix_platform::env::{PeerConnection, PeerListener, PeerStream};
+use helix_replication::peers::codec::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

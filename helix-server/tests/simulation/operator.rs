@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_platform::ops::http::ClusterHandler;
 use helix_raft::GroupId;
-use helix_server::ops::http::ClusterHandler;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};

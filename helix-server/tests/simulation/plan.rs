@@ -1,8 +1,8 @@
 //! Derives the plan of a simulation from its seed.
 
-use helix_server::config::ServerConfig;
-use helix_server::config::compaction::HeadSizes;
-use helix_server::levels::Level;
+use helix_platform::config::ServerConfig;
+use helix_platform::config::topic::compaction::HeadSizes;
+use helix_platform::levels::Level;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use helix_server::env::{Job, Stepper, Work, while_running};
+use helix_platform::env::{Job, Stepper, Work, while_running};
 use helix_wal::WalOptions;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;

@@ -1,7 +1,7 @@
 //! The sizes of files, caches and queues in a schedule. A schedule writes a few megabytes, so most are far below
 //! what an operator may set: only then does everything happen that depends on them.
 
-use helix_server::config::{BrokerConfig, ReplicaSelector};
+use helix_platform::config::{BrokerConfig, ReplicaSelector};
 use helix_wal::WalOptions;
 use rand::RngExt;
 use rand::rngs::SmallRng;

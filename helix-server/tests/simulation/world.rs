@@ -5,10 +5,10 @@ mod members;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_platform::config::{Peer, ServerConfig};
+use helix_platform::levels::{Level, SupportedLevels};
+use helix_replication::controller::commands::METADATA_GROUP;
 use helix_server::cli::{self, Command};
-use helix_server::config::{Peer, ServerConfig};
-use helix_server::controller::commands::METADATA_GROUP;
-use helix_server::levels::{Level, SupportedLevels};
 use rand::Rng;
 use tokio::time::Instant;
 

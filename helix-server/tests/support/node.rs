@@ -9,11 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use helix_platform::env::{Env, Platform};
+use helix_platform::levels::{Level, SupportedLevels};
+use helix_platform::ops::http::admin_socket::ADMIN_SOCKET;
+use helix_platform::watch;
 use helix_server::cli::{self, Command};
-use helix_server::env::{Env, Platform};
-use helix_server::levels::{Level, SupportedLevels};
-use helix_server::ops::admin_socket::ADMIN_SOCKET;
-use helix_server::{node, watch};
+use helix_server::node;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};

@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use bytes::{Bytes, BytesMut};
-use helix_server::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
+use helix_kafka::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
 /// A record of a producer that is not idempotent.

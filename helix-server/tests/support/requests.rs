@@ -2,9 +2,9 @@
 //! elements in every array, a value in every field, and unknown tagged fields.
 
 use bytes::{Bytes, BytesMut};
-use helix_server::api::table::{SERVED, check, with_valid_texts};
-use helix_server::wire::frame::head_version;
-use helix_server::wire::guard::GuardLimits;
+use helix_api::handlers::table::{SERVED, check, with_valid_texts};
+use helix_kafka::wire::frame::head_version;
+use helix_kafka::wire::guard::GuardLimits;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };

@@ -1,7 +1,7 @@
 //! The requests of a transactional producer, in both versions of the protocol.
 
 use bytes::{Bytes, BytesMut};
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};

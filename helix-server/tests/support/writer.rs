@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, EndTxnResponse, FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdResponse,

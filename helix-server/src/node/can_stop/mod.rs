@@ -11,24 +11,21 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use helix_raft::ReplicaId;
-use helix_raft::{GroupId, Membership};
+use groups::Groups;
+use helix_api::handlers::Services;
+use helix_broker::broker::Broker;
+use helix_platform::config::topic::ISR_SHRINK;
+use helix_platform::durable::founded::FoundedCluster;
+use helix_platform::ops::readiness::{Readiness, ReadyClock};
+use helix_raft::{GroupId, Membership, ReplicaId};
+use helix_replication::cluster::peer_rules::stop::{Effect, Nodes};
+use helix_replication::cluster::peer_rules::{PeerSnapshot, Reach};
+use helix_replication::controller::commands::{BrokerRegistration, METADATA_GROUP};
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::levels::metadata_replicas;
+use helix_replication::peers::handshake::hello::Identity;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::api::Services;
-use crate::broker::Broker;
-use crate::cluster::peer_rules::stop::{Effect, Nodes};
-use crate::cluster::peer_rules::{PeerSnapshot, Reach};
-use crate::config::topic::ISR_SHRINK;
-use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
-use crate::controller::image::ClusterImage;
-use crate::controller::levels::metadata_replicas;
-use crate::durable::founded::FoundedCluster;
-
-use crate::ops::readiness::{Readiness, ReadyClock};
-use crate::peers::hello::Identity;
-use groups::Groups;
 
 /// How long the other nodes may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use helix_broker::broker::Broker;
+use helix_platform::ops::readiness::{ReadyClock, Turn};
 use helix_raft::{GroupId, ReplicaId, planted, quorum};
+use helix_replication::cluster::peer_rules::turn::{Peer, Presence, Queue};
+use helix_replication::cluster::peer_rules::{PeerSnapshot, Reach};
+use helix_replication::controller::commands::{BrokerRegistration, METADATA_GROUP};
+use helix_replication::controller::levels::metadata_replicas;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::{LEAST_READY_TIME, RESPONSE_TIMEOUT, changing_members};
-use crate::broker::Broker;
-use crate::cluster::peer_rules::turn::{Peer, Presence, Queue};
-use crate::cluster::peer_rules::{PeerSnapshot, Reach};
-use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
-use crate::controller::levels::metadata_replicas;
-use crate::ops::readiness::{ReadyClock, Turn};
 
 /// A node stays at least this long. Signals that were sent together arrive a little apart, and a node that is
 /// gone by then looks as if it had been stopped earlier.

@@ -4,12 +4,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use helix_broker::broker::Broker;
+use helix_platform::config::topic::via_store::VIA_STORE;
+use helix_platform::ops::conditions::{Condition, Finding};
+use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::reports::via_store::{SharedCounts, cause};
+
 use super::symptoms::INTERVAL;
-use crate::broker::Broker;
-use crate::config::shared_objects::VIA_STORE;
-use crate::ops::conditions::{Condition, Finding};
-use crate::ops::metrics::shared_objects::Bypass;
-use crate::ops::shared_traffic::{SharedCounts, cause};
 
 const WINDOW: Duration = Duration::from_secs(60);
 const CHECKS_PER_WINDOW: usize = (WINDOW.as_millis() / INTERVAL.as_millis()) as usize;

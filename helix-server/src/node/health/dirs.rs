@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use helix_broker::broker::Broker;
+use helix_platform::env::disk_meter::DiskSample;
+use helix_platform::ops::conditions::{Condition, Finding};
+use helix_replication::cluster::health::Impaired;
+use helix_replication::log_dirs::Location;
+
 use super::super::disk::DiskReport;
 use super::symptoms::{INTERVAL, fails_to_read};
-use crate::broker::Broker;
-use crate::cluster::health::Impaired;
-use crate::env::disk_meter::DiskSample;
-use crate::log_dirs::Location;
-use crate::ops::conditions::{Condition, Finding};
 
 /// A wait of so many samples is no longer prompt.
 const PROMPT_BELOW: u32 = 4;

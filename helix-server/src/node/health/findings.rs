@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use helix_broker::broker::Broker;
+use helix_broker::broker::calls::leader_request::partition_names;
+use helix_platform::config::topic::ISR_SHRINK;
+use helix_platform::entry::{ToRaft, ToWal};
+use helix_platform::env::clock::ClockFault;
+use helix_platform::ids::NodeId;
+use helix_platform::ops::conditions::{Condition, Finding};
+use helix_platform::ops::reports::recovery_plan::CORRUPT_ADVICE;
 use helix_raft::GroupId;
 
 use super::symptoms::Symptoms;
-use crate::broker::Broker;
-use crate::broker::leader_request::partition_names;
-use crate::config::topic::ISR_SHRINK;
-use crate::entry::{ToRaft, ToWal};
-use crate::env::clock::ClockFault;
-use crate::ids::NodeId;
 use crate::node::disk::{DiskReport, Trouble};
-use crate::ops::conditions::{Condition, Finding};
-use crate::ops::recovery_plan::CORRUPT_ADVICE;
 
 const KEEP_DISK: &str =
     "Keep the old one until the cluster is healthy: it may have the last copy of records.";

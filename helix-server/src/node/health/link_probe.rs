@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use helix_broker::broker::Broker;
+use helix_broker::coordinator::node_call::{Callee, MAX_PROBE_BYTES};
+use helix_platform::ids::NodeId;
+use helix_platform::ordered::CollectOrdered;
 use tokio::time::{Instant, sleep};
-
-use crate::broker::Broker;
-use crate::coordinator::node_call::{Callee, MAX_PROBE_BYTES};
-use crate::ids::NodeId;
-use crate::ordered::CollectOrdered;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// A lag is noticed after some seconds. The buffers of the network have then taken much at once, and take

@@ -12,7 +12,13 @@ mod symptoms;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_broker::broker::Broker;
+use helix_platform::env::{Job, Task};
+use helix_platform::ids::NodeId;
+use helix_platform::ops::conditions::{Condition, Finding, Fitness, fitness_of};
+use helix_platform::watch;
 use helix_raft::{ReplicaId, planted};
+use helix_replication::cluster::health::{HealthReport, HealthView, NodeHealth, Stalls};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -22,12 +28,6 @@ use self::store::StoreCheck;
 use self::symptoms::{INTERVAL, Probation, Symptoms};
 use super::disk::DiskReport;
 use super::supervisor::NodeSupervisor;
-use crate::broker::Broker;
-use crate::cluster::health::{HealthReport, HealthView, NodeHealth, Stalls};
-use crate::env::{Job, Task};
-use crate::ids::NodeId;
-use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
-use crate::watch;
 
 /// No leadership goes to a node whose report is older.
 const FRESH_FOR: Duration = Duration::from_millis(2500);
@@ -128,7 +128,7 @@ impl Checker {
         let fresh: Vec<&HealthReport> =
             received.values().filter(|(at, _)| at.elapsed() < FRESH_FOR).map(|(_, it)| &**it).collect();
         self.sample(broker, &fresh);
-        if broker.live_leader(crate::ids::METADATA_GROUP).is_some() {
+        if broker.live_leader(helix_platform::ids::METADATA_GROUP).is_some() {
             broker.health().service.note(tokio::time::Instant::now());
         }
         let (stores, mut findings) =

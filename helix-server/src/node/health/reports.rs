@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use helix_broker::broker::Broker;
+use helix_platform::ids::NodeId;
+use helix_platform::watch;
 use helix_raft::ReplicaId;
+use helix_replication::cluster::health::HealthReport;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::broker::Broker;
-use crate::cluster::health::HealthReport;
-use crate::ids::NodeId;
-use crate::watch;
 
 /// Also the timeout, which bounds the error of a clock's reading.
 const INTERVAL: Duration = Duration::from_secs(1);

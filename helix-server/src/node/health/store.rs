@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use helix_broker::broker::Broker;
+use helix_platform::config::topic::tier::is_enabled;
+use helix_platform::ops::conditions::{Condition, Finding};
+use helix_platform::ordered::CollectOrdered;
+use helix_replication::cluster::stores::{Peer, Stores};
+use helix_replication::controller::commands::BrokerRegistration;
+use helix_replication::tier::members::NOT_OWNED;
+use helix_replication::tier::remote::NO_STORE;
 use tokio::time::Instant;
 
 use super::reports::Received;
-use crate::broker::Broker;
-use crate::cluster::stores::{Peer, Stores};
-use crate::config::tiering::is_enabled;
-use crate::controller::commands::BrokerRegistration;
-use crate::ops::conditions::{Condition, Finding};
-use crate::ordered::CollectOrdered;
-use crate::tier::members::NOT_OWNED;
-use crate::tier::remote::NO_STORE;
 
 /// A proof takes seconds after each start.
 const FAULT_AFTER: Duration = Duration::from_secs(10);

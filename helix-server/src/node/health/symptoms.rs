@@ -6,11 +6,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use helix_platform::backoff::Backoff;
+use helix_platform::env::disk_meter::DiskSample;
 use helix_raft::planted;
-
-use crate::backoff::Backoff;
-use crate::cluster::health::Traffic;
-use crate::env::disk_meter::DiskSample;
+use helix_replication::cluster::health::Traffic;
 
 /// The time between two samples.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use helix_broker::broker::Broker;
+use helix_platform::ids::{ClusterId, GroupId};
+use helix_platform::store::StoreError;
+use helix_replication::controller::image::attachments::Folder;
+use helix_replication::tier::description::{Description, Version};
+use helix_replication::tier::remote::Remote;
 
 use super::AT_ONCE;
 use super::folders::Kept;
-use crate::broker::Broker;
-use crate::controller::attachments::Folder;
-use crate::ids::{ClusterId, GroupId};
-use crate::store::StoreError;
-use crate::tier::description::{Description, Version};
-use crate::tier::remote::Remote;
 
 /// The folders of another cluster in which nothing may be deleted.
 pub(super) async fn with_other_history(

@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use helix_broker::broker::Broker;
+use helix_platform::ids::{ClusterId, GroupId};
+use helix_platform::store::{Store, StoreError};
 use helix_raft::planted;
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::image::attachments::Folder;
+use helix_replication::tier::description::{self, DESCRIPTIONS, Description, Version};
+use helix_replication::tier::object::{SEGMENTS, parse_id};
+use helix_replication::tier::set_aside::{self, SetAside};
 use uuid::Uuid;
 
 use super::{AT_ONCE, users};
-use crate::broker::Broker;
-use crate::controller::attachments::Folder;
-use crate::controller::image::ClusterImage;
-use crate::ids::{ClusterId, GroupId};
-use crate::store::{Store, StoreError};
-use crate::tier::description::{self, DESCRIPTIONS, Description, Version};
-use crate::tier::object::{SEGMENTS, parse_id};
-use crate::tier::set_aside::{self, SetAside};
 
 /// The history that is set aside in the folders that this cluster uses.
 pub(super) struct Kept(pub(super) Vec<SetAside>);

@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
+use helix_broker::broker::Broker;
+use helix_platform::ids::{ClusterId, GroupId};
 use helix_raft::{Term, planted};
+use helix_replication::controller::commands::{Command, METADATA_GROUP};
+use helix_replication::controller::image::attachments::{Attachment, Folder};
+use helix_replication::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
+use helix_replication::tier::members::NOT_OWNED;
+use helix_replication::tier::remote::{PATIENCE, watched};
 use tokio::time::{Instant, sleep};
 
 use self::pass::{Pass, UNDELETED};
-use crate::broker::Broker;
-use crate::controller::attachments::{Attachment, Folder};
-use crate::controller::commands::{Command, METADATA_GROUP};
-use crate::ids::{ClusterId, GroupId};
-use crate::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
-use crate::tier::members::NOT_OWNED;
-use crate::tier::remote::{PATIENCE, watched};
 
 const GROUPS_PER_COMMAND: usize = 10_000;
 /// How many partitions are worked on at a time.

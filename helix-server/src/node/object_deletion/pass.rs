@@ -5,24 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
+use helix_broker::broker::Broker;
+use helix_broker::broker::tier::LogStarts;
+use helix_platform::ids::{ClusterId, GroupId};
+use helix_platform::ordered::CollectOrdered;
+use helix_platform::store::StoreError;
 use helix_raft::planted;
+use helix_replication::controller::image::attachments::Folder;
+use helix_replication::tier::description::{self, Description, Version};
+use helix_replication::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
+use helix_replication::tier::members::token_name;
+use helix_replication::tier::object::{SEGMENTS, parse_name};
+use helix_replication::tier::remote::Remote;
+use helix_replication::tier::set_aside;
 use uuid::Uuid;
 
 use super::folders::{Kept, Unused};
 use super::users::{self, Users};
 use super::{AT_ONCE, attached};
-use crate::broker::Broker;
-use crate::broker::tiering::LogStarts;
-use crate::controller::attachments::Folder;
-use crate::ids::{ClusterId, GroupId};
-use crate::ordered::CollectOrdered;
-use crate::store::StoreError;
-use crate::tier::description::{self, Description, Version};
-use crate::tier::marks::{CLONE, MARKS, Marker, STILL_RUNS};
-use crate::tier::members::token_name;
-use crate::tier::object::{SEGMENTS, parse_name};
-use crate::tier::remote::Remote;
-use crate::tier::set_aside;
 
 pub(super) const UNDELETED: &str = "can't list or delete them in";
 

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use helix_broker::broker::Broker;
+use helix_platform::ids::ClusterId;
+use helix_platform::store::StoreError;
+use helix_replication::controller::commands::METADATA_GROUP;
+use helix_replication::tier::remote::PATIENCE;
+use helix_replication::tier::shared::transfer::folder;
 use tokio::time::sleep;
 
 use super::users;
-use crate::broker::Broker;
-use crate::controller::commands::METADATA_GROUP;
-use crate::ids::ClusterId;
-use crate::store::StoreError;
-use crate::tier::remote::PATIENCE;
-use crate::tier::shared::transfer::folder;
 
 /// S3 deletes this many in one request. A failure repeats no more than these.
 const OBJECTS_PER_REQUEST: usize = 1000;

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use helix_broker::broker::tier::LogStarts;
+use helix_platform::ids::{ClusterId, GroupId};
+use helix_platform::ordered::CollectOrdered;
 use helix_raft::planted;
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::image::attachments::Attachment;
 use uuid::Uuid;
-
-use crate::broker::tiering::LogStarts;
-use crate::controller::attachments::Attachment;
-use crate::controller::image::ClusterImage;
-use crate::ids::{ClusterId, GroupId};
-use crate::ordered::CollectOrdered;
 
 /// By folder, the partitions that read it. None means that all are deleted. Unknown folders are missing.
 pub(super) type Users = BTreeMap<GroupId, Vec<GroupId>>;

@@ -1,9 +1,11 @@
 //! The objects of a backup, and their names.
 
+use helix_tools::backup::fuzzed::read_backup;
+
 use super::batches::examples;
 use crate::target::Target;
 
-pub(crate) const TARGET: Target = Target { name: "backups", run: helix_server::read_backup, seeds };
+pub(crate) const TARGET: Target = Target { name: "backups", run: read_backup, seeds };
 
 fn seeds() -> Vec<Vec<u8>> {
     let index = postcard::to_vec(&vec![(0_u32, 0..1_i64, 1_u32, crc32fast::hash(b"a"))]).unwrap();

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use helix_server::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
+use helix_kafka::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
 /// First byte that the checksum covers.
 const CHECKSUM_FROM: usize = 21;

@@ -5,11 +5,11 @@
 use std::sync::LazyLock;
 
 use bytes::{Buf, Bytes};
-use helix_server::api::produce_outline::{self, ProduceOutline};
-use helix_server::api::{self, Outcome, table};
-use helix_server::partition::producers::SentBatch;
-use helix_server::wire::frame::{self, RequestHead};
-use helix_server::wire::reader::FrameReader;
+use helix_api::handlers::produce::outline::{self, ProduceOutline};
+use helix_api::handlers::{self, Outcome, table};
+use helix_kafka::wire::frame::{self, RequestHead};
+use helix_kafka::wire::reader::FrameReader;
+use helix_replication::partition::producers::SentBatch;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::Decodable;
 use tokio::runtime::Runtime;
@@ -59,7 +59,7 @@ fn request(head: &RequestHead, body: Bytes) {
     if !(served.min..=served.max).contains(&version) {
         return;
     }
-    let accepted = guard_holds(served.key, version, &body, &api::DECODE_LIMITS);
+    let accepted = guard_holds(served.key, version, &body, &handlers::DECODE_LIMITS);
     if served.key == ApiKey::Produce {
         let refused = refuse(head, &body);
         if accepted && let Some(read) = produce(version, body) {
@@ -91,10 +91,10 @@ fn refuse(head: &RequestHead, body: &Bytes) -> Option<ProduceOutline> {
     // The reader's buffer, and at most a few words for each byte.
     let topics = within((1 << 20) + 64 * body.len(), || {
         let mut reader = FrameReader::new(&body[..]);
-        RUNTIME.block_on(produce_outline::read(&mut reader, body.len(), version)).ok()
+        RUNTIME.block_on(outline::read(&mut reader, body.len(), version)).ok()
     })?;
     let Outcome::Response(response) =
-        api::refused_produce(head.correlation_id, version, topics.clone(), std::time::Duration::ZERO)
+        handlers::refused_produce(head.correlation_id, version, topics.clone(), std::time::Duration::ZERO)
     else {
         panic!("a refusal can't be encoded");
     };

@@ -8,7 +8,7 @@ pub(crate) const TARGET: Target = Target { name: "command_input", run, seeds };
 
 fn run(input: &[u8]) {
     // An import has two buffers of 1 MiB, and a third for UTF-16.
-    within(512 * input.len() + (64 << 10) + (3 << 20), || helix_server::commands::fuzzed::read_input(input));
+    within(512 * input.len() + (64 << 10) + (3 << 20), || helix_tools::commands::fuzzed::read_input(input));
 }
 
 fn seeds() -> Vec<Vec<u8>> {

@@ -2,7 +2,8 @@
 //! transaction encodes to the same record again.
 
 use bytes::Bytes;
-use helix_server::{read_group_bytes, reencode_transaction};
+use helix_broker::coordinator::groups::fuzzed::read_group_bytes;
+use helix_broker::coordinator::transactions::records::reencode_transaction;
 
 use crate::support::allocations::within;
 use crate::target::Target;

@@ -1,5 +1,7 @@
 //! What the source of a mirror sends: a log start, an aborted producer, and batches. Also what a copier sends.
 
+use helix_tools::mirror::fuzzed::copy_fetched;
+
 use super::batches::{correct, examples};
 use super::cost::at_most;
 use crate::support::copies::at;
@@ -12,7 +14,7 @@ fn run(input: &[u8]) {
     let mut corrected = batches.to_vec();
     correct(&mut corrected);
     for batches in [batches, &corrected] {
-        let copy = || helix_server::copy_fetched(batches, i64::from_be_bytes(*log_start), (*aborted).into());
+        let copy = || copy_fetched(batches, i64::from_be_bytes(*log_start), (*aborted).into());
         assert!((0..1 << 32).contains(&at_most((1 << 20) + 16 * input.len(), 500, copy)));
     }
 }

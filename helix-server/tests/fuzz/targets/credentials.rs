@@ -1,10 +1,14 @@
 //! What access control reads besides logins: subjects, PEM, stores, JAAS, mapping rules, hosts, providers'
 //! keys.
 
-use helix_server::security::certificate::Certificate;
-use helix_server::security::principal_rules::PrincipalRules;
-use helix_server::security::subject::Subject;
-use helix_server::security::{host, jwks, pem};
+use helix_platform::config::access::jaas::read_jaas;
+use helix_platform::security::acl::host;
+use helix_platform::security::login::jwks;
+use helix_platform::security::tls::certificate::Certificate;
+use helix_platform::security::tls::pem;
+use helix_platform::security::tls::principal_rules::PrincipalRules;
+use helix_platform::security::tls::stores::open_stores;
+use helix_platform::security::tls::subject::Subject;
 
 use crate::support::allocations::within;
 use crate::support::authority::Authority;
@@ -30,8 +34,8 @@ fn run(input: &[u8]) {
                 text == host::ANY_HOST || host::never_matches(&text).is_some() || text.starts_with("range:")
             ),
         },
-        6 => helix_server::open_stores(rest),
-        7 => within(most_bytes, || helix_server::read_jaas(&text)),
+        6 => open_stores(rest),
+        7 => within(most_bytes, || read_jaas(&text)),
         _ => {
             let subject = Subject { name: r"CN=a\=b".to_owned(), alias: "CN=a=b".to_owned() };
             if let Ok(rules) = PrincipalRules::parse(&format!("RULE:CN=(.*)/{text}/")) {

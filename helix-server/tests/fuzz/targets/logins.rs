@@ -4,12 +4,11 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use helix_server::config::listeners::OauthConfig;
-use helix_server::security::login::{Login, Mechanism, Progress};
-use helix_server::security::oauth;
-use helix_server::security::scram::{MIN_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
-use helix_server::security::users::{self, Users};
-
+use helix_platform::config::access::listeners::OauthConfig;
+use helix_platform::security::login::scram::{MIN_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
+use helix_platform::security::login::users::{self, Users};
+use helix_platform::security::login::{Login, Mechanism, Progress, oauth};
+use helix_platform::security::oidc::fuzzed::read_sign_on;
 use jsonwebtoken::jwk::JwkSet;
 
 use crate::support::allocations::within;
@@ -42,7 +41,7 @@ fn run(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
     let Some(mechanism) = Mechanism::ALL.get(usize::from(*kind)) else {
         let text = String::from_utf8_lossy(rest);
-        helix_server::read_sign_on(rest);
+        read_sign_on(rest);
         // A file that can be read has lines that can be written.
         if let Ok(credential) = text.parse::<ScramCredential>() {
             let line = users::line("bob", &credential);

@@ -6,29 +6,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use helix_platform::durable::arrival_times::ArrivalTimes;
+use helix_platform::durable::founded::Founding;
+use helix_platform::durable::partition_names;
+use helix_platform::durable::state::suspect::Recovering;
+use helix_platform::durable::state::{BootId, MountedFileSystem, NodeState, WriteMode};
+use helix_platform::durable::votes::slot::{
+    Half, SLOT_BYTES, SlotValue, encode_header, encode_slot, slot_position,
+};
+use helix_platform::durable::votes::{StoredVote, VoteChange, VoteStore};
+use helix_platform::entry::{decode_membership, encode_membership};
+use helix_platform::ids::{GroupId, Incarnation, Index, NodeId, ReplicaId, Term};
+use helix_platform::levels::{HELIX_VERSION, Level, SupportedLevels};
+use helix_platform::{versioned, watch};
 use helix_raft::{HardState, Membership};
-use helix_server::controller::commands::{
+use helix_replication::cluster::health::read_health_report;
+use helix_replication::controller::commands::{
     BaseCommand, BrokerRegistration, ClientListener, ConfigChange, ConfigOperation, ConfigSubject,
     LevelChange, ListChange, NewTopic, NodeRegistration,
 };
-use helix_server::controller::image::ClusterImage;
-use helix_server::controller::machine::MetadataMachine;
-use helix_server::durable::arrival_times::ArrivalTimes;
-use helix_server::durable::founded::Founding;
-use helix_server::durable::partition_names;
-use helix_server::durable::state::{BootId, MountedFileSystem, NodeState, WriteMode};
-use helix_server::durable::suspect::Recovering;
-use helix_server::durable::vote_slot::{
-    Half, SLOT_BYTES, SlotValue, encode_header, encode_slot, slot_position,
-};
-use helix_server::durable::votes::{StoredVote, VoteChange, VoteStore};
-use helix_server::entry::{decode_membership, encode_membership};
-use helix_server::ids::{GroupId, Incarnation, Index, NodeId, ReplicaId, Term};
-use helix_server::levels::{HELIX_VERSION, Level, SupportedLevels};
-use helix_server::partition::checkpoint::PartitionCheckpoint;
-use helix_server::partition::epochs::EpochCache;
-use helix_server::partition::producers::{ProducerBatch, ProducerTable};
-use helix_server::{versioned, watch};
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::machine::MetadataMachine;
+use helix_replication::partition::checkpoint::PartitionCheckpoint;
+use helix_replication::partition::epochs::EpochCache;
+use helix_replication::partition::producers::{ProducerBatch, ProducerTable};
 use helix_wal::disk::{Disk, FaultyDisk, NoteFile};
 use uuid::Uuid;
 
@@ -60,7 +61,7 @@ fn run(input: &[u8]) {
     arrivals(rest);
     notes(rest);
     partition_names(rest);
-    within(max_allocated(rest), || helix_server::read_health_report(rest));
+    within(max_allocated(rest), || read_health_report(rest));
     match kind % KINDS {
         STATE => state(rest),
         STATE_BODY => (1..=2).for_each(|version| state(&state_file(version, rest))),
@@ -84,7 +85,7 @@ fn notes(body: &[u8]) {
         let loss = helix_wal::inspect::find_loss(&disk, &numbers).expect("the disk works");
         assert_eq!(loss.is_some(), numbers.len() > 3);
     }
-    assert_eq!(helix_server::durable::secondary::is_secondary(&disk), body.len() == 5 * 8);
+    assert_eq!(helix_platform::durable::log_dirs::secondary::is_secondary(&disk), body.len() == 5 * 8);
 }
 
 fn partition_names(bytes: &[u8]) {

@@ -1,6 +1,8 @@
 //! Regular expressions of clients. The first line is the pattern, and the rest is a name. A `#` in front of
 //! either repeats it up to the greatest length.
 
+use helix_kafka::pattern::match_pattern;
+
 use super::cost::at_most;
 use crate::target::Target;
 
@@ -14,8 +16,8 @@ fn run(input: &[u8]) {
     let input = String::from_utf8_lossy(input);
     let (pattern, name) = input.split_once('\n').unwrap_or((&input, ""));
     let (pattern, name) = (expanded(pattern), expanded(name));
-    let answers = [true, false]
-        .map(|is_topic| at_most(32 << 20, 2000, || helix_server::match_pattern(&pattern, &name, is_topic)));
+    let answers =
+        [true, false].map(|is_topic| at_most(32 << 20, 2000, || match_pattern(&pattern, &name, is_topic)));
     if let [Some(as_topic), Some(as_id)] = answers {
         assert!(as_topic == as_id || !name.is_ascii());
     }

@@ -2,23 +2,24 @@
 //! and Raft messages. A decoded value encodes to the same value again.
 
 use bytes::{Bytes, BytesMut};
+use helix_broker::broker::via_store::fuzzed::read_references;
+use helix_platform::durable::founded::{FoundedCluster, Founding, FoundingMember};
+use helix_platform::entry::{self, Command, EntryTag};
+use helix_platform::ids::{ClusterId, GroupId, Incarnation, Index, NodeId, Offset, ReplicaId, Term};
+use helix_platform::levels::{Level, SupportedLevels};
 use helix_raft::{
     Append, AppendResponse, AppendResult, Body, Durability, Entry, Heartbeat, HeartbeatOptions,
     HeartbeatResponse, Heartbeats, Membership, Message, MessageBody, Snapshot,
 };
-use helix_server::durable::founded::{FoundedCluster, Founding, FoundingMember};
-use helix_server::entry::{self, Command, EntryTag};
-use helix_server::ids::{ClusterId, GroupId, Incarnation, Index, NodeId, Offset, ReplicaId, Term};
-use helix_server::levels::{Level, SupportedLevels};
-use helix_server::peers::board::DigestBoard;
-use helix_server::peers::codec;
-use helix_server::peers::codec::repair::{self, RepairMessage};
-use helix_server::peers::codec::user_call::{self, UserCallMessage, UserCallPart, UserRequest};
-use helix_server::peers::control::{self, ControlMessage, FoundingStatus, LeaderDelta};
-use helix_server::peers::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
-use helix_server::peers::hello::{
+use helix_replication::peers::codec;
+use helix_replication::peers::codec::control::{self, ControlMessage, FoundingStatus, LeaderDelta};
+use helix_replication::peers::codec::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
+use helix_replication::peers::codec::repair::{self, RepairMessage};
+use helix_replication::peers::codec::user_call::{self, UserCallMessage, UserCallPart, UserRequest};
+use helix_replication::peers::handshake::hello::{
     self, Abilities, Hello, HelloResponse, Identity, Introduction, Known, Lane, Refusal,
 };
+use helix_replication::peers::heartbeats::board::DigestBoard;
 use helix_wal::Payload;
 
 use crate::support::allocations::within;
@@ -135,7 +136,7 @@ fn check_control(meta: &[u8]) -> Option<ControlMessage> {
 
 /// Each message has one encoding; its entries come back from the log as they went in.
 fn check_raft(meta: &[u8], payloads: &Bytes) {
-    within(max_allocated(meta.len() + payloads.len()), || helix_server::read_references(meta, payloads));
+    within(max_allocated(meta.len() + payloads.len()), || read_references(meta, payloads));
     let decoded =
         within(max_allocated(meta.len() + payloads.len()), || codec::decode(meta, payloads.clone()));
     let Ok(message) = decoded else { return };

@@ -2,12 +2,11 @@
 //! search by timestamp works with every compression without allocating out of proportion.
 
 use bytes::Bytes;
-use helix_server::partition::batch::stored::for_each_record;
-use helix_server::partition::batch::{
+use helix_kafka::batch::stored::for_each_record;
+use helix_kafka::batch::{
     Allowance, BatchError, BatchHeader, Compression, Marker, NO_TIMESTAMP, ProduceRules, Producer,
-    ValidBatch, first_at_or_after, newest_record, thin, validate_produce,
+    StoredCompression, TimestampRule, ValidBatch, first_at_or_after, newest_record, thin, validate_produce,
 };
-use helix_server::partition::batch::{StoredCompression, TimestampRule};
 
 use super::batches::{self, NOW_MS};
 use super::cost::at_most;

@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use helix_server::LocalRegistry;
+use helix_broker::coordinator::subjects::fuzzed::LocalRegistry;
 use serde_json::{Value, json};
 
 use super::cost::at_most;

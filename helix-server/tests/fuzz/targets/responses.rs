@@ -1,7 +1,7 @@
 //! Responses that the commands and the console read.
 
 use bytes::Bytes;
-use helix_server::RESPONSE_CHECKS;
+use helix_kafka::wire::guard::responses::RESPONSE_CHECKS;
 
 use super::cost::at_most;
 use crate::target::Target;

@@ -1,6 +1,6 @@
 //! Schemas from a registry, and the keys and values that refer to them.
 
-use helix_server::schemas::{Schema, Source, encode_record};
+use helix_schemas::{Schema, Source, encode_record};
 use serde::de::IgnoredAny;
 
 use super::cost::at_most;

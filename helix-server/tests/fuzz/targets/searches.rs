@@ -2,6 +2,8 @@
 //!
 //! A value `TIMES|HEADERS|START|MIDDLE|END` expands: its middle is repeated, and the record gets empty headers.
 
+use helix_console::prepare_search;
+
 use super::cost::at_most;
 use crate::target::Target;
 
@@ -20,7 +22,7 @@ fn run(input: &[u8]) {
     let (value, headers) = expanded(value).unwrap_or_else(|| (value.to_vec(), 0));
     let bytes = (2 << 20) + 512 * input.len() + 32 * value.len() + 2048 * headers;
     let cpu_ms = 200 + 2 * ((value.len() + 32 * headers).min(4 << 20) >> 10);
-    let work = helix_server::prepare_search(&search, &value, headers);
+    let work = prepare_search(&search, &value, headers);
     at_most(bytes.min(MAX_MEMORY_BYTES), cpu_ms as u64, work);
 }
 

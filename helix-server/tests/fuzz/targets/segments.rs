@@ -1,8 +1,10 @@
 //! The segments of tiered topics: their names, footers and lists.
 
+use helix_replication::tier::fuzzed::read_segment;
+
 use crate::target::Target;
 
-pub(crate) const TARGET: Target = Target { name: "segments", run: helix_server::read_segment, seeds };
+pub(crate) const TARGET: Target = Target { name: "segments", run: read_segment, seeds };
 
 fn seeds() -> Vec<Vec<u8>> {
     let pages = vec![(5_i64, 0_i64, 0..1_u64, crc32fast::hash(b"a")), (9, 0, 1..3, 0)];

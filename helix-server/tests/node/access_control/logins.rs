@@ -1,7 +1,7 @@
 //! Only a user's password logs in, and only for as long as it counts.
 
 use futures_util::future::join_all;
-use helix_server::security::scram::ScramHash;
+use helix_platform::security::login::scram::ScramHash;
 use kafka_protocol::messages::{
     ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };

@@ -1,9 +1,9 @@
 //! Regular expressions follow the rights of their users.
 
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, GroupId, ListTransactionsRequest, ListTransactionsResponse,
-    consumer_group_heartbeat_request::TopicPartitions,
 };
 use tokio::net::TcpStream;
 

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
+use helix_platform::security::login::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;

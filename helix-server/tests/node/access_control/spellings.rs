@@ -2,15 +2,15 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use helix_server::config::{Given, resolve};
-use helix_server::security::acl::{
+use helix_platform::config::{Given, resolve};
+use helix_platform::security::acl::authorizer::{Decision, decide};
+use helix_platform::security::acl::{
     AccessRequest, Acl, AclTable, Operation, PatternKind, Permission, ResourceKind,
 };
-use helix_server::security::authorizer::{Decision, decide};
-use helix_server::security::principal::Principal;
-use helix_server::security::principal_rules::PrincipalRules;
-use helix_server::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, QuotaTable, Rate};
-use helix_server::security::subject::Subject;
+use helix_platform::security::principal::Principal;
+use helix_platform::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, QuotaTable, Rate};
+use helix_platform::security::tls::principal_rules::PrincipalRules;
+use helix_platform::security::tls::subject::Subject;
 use proptest::prelude::*;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 use x509_cert::der::Decode;

@@ -1,11 +1,10 @@
 //! The feature levels that clients see and raise.
 
+use helix_platform::levels::Level;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
-
-use helix_server::levels::Level;
 
 use super::*;
 

@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use helix_platform::security::login::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
 use serde_json::json;
-
-use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
 
 use crate::program::{Ran, run};
 use crate::support::authority::{Authority, write_certificate};

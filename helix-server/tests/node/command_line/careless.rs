@@ -1,6 +1,6 @@
 //! Everyday mistakes: commands ask first on a terminal, and name what is misspelled.
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use serde_json::json;
 
 use super::terminal::Terminal;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
+use helix_platform::security::login::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, TopicName};

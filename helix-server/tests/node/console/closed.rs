@@ -1,6 +1,6 @@
 //! The console of a node whose data waits for a migration.
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use serde_json::json;
 
 use super::ask;

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures_util::future::join_all;
-use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
+use helix_platform::security::login::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
 use serde_json::{Value, json};
 
 use crate::support::http::{Answer, JSON, ask_console, send};

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use helix_server::partition::batch::BatchHeader;
+use helix_kafka::batch::BatchHeader;
 use kafka_protocol::records::RecordBatchDecoder;
 use rand::{Rng, SeedableRng};
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! A restored partition continues after a gap, and readers get across it.
 
-use helix_server::partition::batch::BatchHeader;
+use helix_kafka::batch::BatchHeader;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, TopicName};
 

@@ -14,7 +14,7 @@ mod troubles;
 
 use std::path::Path;
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use serde_json::Value;
 
 use crate::program::{Cluster, Ran, assert_has};

@@ -1,7 +1,7 @@
 //! What a node takes from copiers and from other clients.
 
 use bytes::Bytes;
-use helix_server::partition::batch::{BatchHeader, Producer};
+use helix_kafka::batch::{BatchHeader, Producer};
 use kafka_protocol::ResponseError::{
     CorruptMessage, InvalidRecord, NotEnoughReplicas, OutOfOrderSequenceNumber,
 };

@@ -1,6 +1,6 @@
 //! A standby that follows all that its source holds.
 
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::messages::{
     ApiKey, EndTxnResponse, FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdResponse,
     OffsetFetchResponse, ProduceResponse, TxnOffsetCommitResponse,

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use futures_util::future::BoxFuture;
-use helix_server::config::HostPort;
-use helix_server::durable::file_system::FileSystem;
-use helix_server::durable::layout::{DataDir, OpenDataDirError, WAL_DIRECTORY};
-use helix_server::durable::state::BootId;
-use helix_server::env::{OperatingSystem, PeerListener, PeerStream, Platform};
+use helix_platform::config::HostPort;
+use helix_platform::durable::file_system::FileSystem;
+use helix_platform::durable::layout::{DataDir, OpenDataDirError, WAL_DIRECTORY};
+use helix_platform::durable::state::BootId;
+use helix_platform::env::{OperatingSystem, PeerListener, PeerStream, Platform};
 use helix_wal::disk::{Disk, DiskFile, DiskLock, RealDisk};
 use tokio::sync::Notify;
 

@@ -76,7 +76,7 @@ async fn a_changed_level_is_in_force_until_the_node_restarts() {
     assert_eq!(server.level("root").await, Ok("INFO".to_owned()), "other levels stay as they are");
     until("a message of this level", async || {
         drop(TcpStream::connect(&server.kafka).await.unwrap());
-        server.process.log().contains("DEBUG helix_server::net").then_some(())
+        server.process.log().contains("DEBUG helix_api::net").then_some(())
     })
     .await;
     assert_eq!(server.alter(NET, None).await, 0);

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use helix_server::levels::Level;
-use helix_server::ops::admin_client::NodeAddress;
-use helix_server::ops::missing_acls;
-use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
-use helix_server::security::users;
+use helix_platform::levels::Level;
+use helix_platform::ops::http::admin_client::NodeAddress;
+use helix_platform::ops::reports::missing_acls;
+use helix_platform::security::login::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_platform::security::login::users;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

@@ -1,7 +1,7 @@
 //! A connection with a client id of its own. It uses partition 0 of each topic.
 
 use bytes::{Buf, Bytes};
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_server::api::Services;
-use helix_server::watch;
+use helix_api::handlers::Services;
+use helix_platform::watch;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

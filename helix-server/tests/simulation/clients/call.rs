@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use helix_server::api::{Outcome, Services};
-use helix_server::net::direct::DirectClient;
-use helix_server::security::listener::ListenerSecurity;
-use helix_server::watch;
+use helix_api::handlers::{Outcome, Services};
+use helix_api::net::direct::DirectClient;
+use helix_platform::security::listener::ListenerSecurity;
+use helix_platform::watch;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};

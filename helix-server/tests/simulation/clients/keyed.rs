@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use helix_server::controller::image::ClusterImage;
-use helix_server::partition::batch::BatchHeader;
-use helix_server::watch;
+use helix_kafka::batch::BatchHeader;
+use helix_platform::watch;
+use helix_replication::controller::image::ClusterImage;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use kafka_protocol::records::{
     Compression, NO_SEQUENCE, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions,

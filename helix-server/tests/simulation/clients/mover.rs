@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use helix_server::controller::image::ClusterImage;
-use helix_server::watch;
+use helix_platform::watch;
+use helix_replication::controller::image::ClusterImage;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };

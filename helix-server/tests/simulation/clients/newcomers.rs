@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_server::watch;
+use helix_platform::watch;
 use rand::RngExt;
 use tokio::task::JoinSet;
 

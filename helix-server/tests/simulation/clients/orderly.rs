@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_server::watch;
+use helix_platform::watch;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use rand::RngExt;
 use rand::seq::IndexedRandom;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use helix_server::api::Services;
-use helix_server::partition::batch::{BatchHeader, Marker};
+use helix_api::handlers::Services;
+use helix_kafka::batch::{BatchHeader, Marker};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use kafka_protocol::records::{Record, RecordBatchDecoder};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use helix_server::{versioned, watch};
+use helix_platform::{versioned, watch};
 use kafka_protocol::messages::{ApiKey, DescribeClusterRequest, DescribeClusterResponse};
 use parking_lot::Mutex;
 use rand::RngExt;

@@ -4,8 +4,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use helix_server::api::Services;
-use helix_server::{SimulatedSessions, watch};
+use helix_api::handlers::Services;
+use helix_console::SimulatedSessions;
+use helix_platform::watch;
 
 use super::call::{Connection, Nodes};
 use crate::witness::Path;

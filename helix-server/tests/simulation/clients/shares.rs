@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Buf;
 use futures_util::future::join_all;
-use helix_server::watch;
+use helix_platform::watch;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_server::partition::batch::Producer;
-use helix_server::watch;
+use helix_kafka::batch::Producer;
+use helix_platform::watch;
 use kafka_protocol::ResponseError::{
     self, ConcurrentTransactions, InvalidProducerEpoch, InvalidTxnState, ProducerFenced, TransactionAbortable,
 };

@@ -1,7 +1,7 @@
 //! Machines that are gone for good, up to all but one.
 
-use helix_server::controller::node_states::NodeState;
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
+use helix_replication::controller::nodes::states::NodeState;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use helix_server::config::{DiskReplacement, ServerConfig};
+use helix_platform::config::{DiskReplacement, ServerConfig};
 use helix_wal::disk::{Crash, Disk, NoteFile};
 
 use super::{Machine, Volume};

@@ -1,6 +1,6 @@
 //! Compacted partitions on slow links and small disks.
 
-use helix_server::config::compaction::HeadSizes;
+use helix_platform::config::topic::compaction::HeadSizes;
 
 use super::compaction::{offsets, put, table};
 use super::moves::{move_to, settle, stop, throttle};

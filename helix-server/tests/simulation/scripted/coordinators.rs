@@ -1,6 +1,6 @@
 //! Producers of the first protocol whose coordinator moves, or loses its newest records.
 
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::messages::{
     AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, ProduceResponse,
 };

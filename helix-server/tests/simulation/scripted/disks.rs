@@ -1,6 +1,6 @@
 //! Disks that the cluster knows do not wait like blank ones.
 
-use helix_server::config::DiskReplacement;
+use helix_platform::config::DiskReplacement;
 
 use super::moves::{move_to, settle};
 use super::{SETTLED, block_on, calm_cluster_of};

@@ -1,8 +1,8 @@
 //! Each background job panics, and then runs again or stops its node. Sleeps pass in simulated time.
 
-use helix_server::env::Job;
+use helix_platform::env::Job;
+use helix_platform::ops::metrics::Metrics;
 use helix_server::node::NodeError;
-use helix_server::ops::metrics::Metrics;
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use serde_json::Value;
 use tokio::time::sleep;

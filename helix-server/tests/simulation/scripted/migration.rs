@@ -3,8 +3,8 @@
 //! The earlier release is this one, limited to a lower level. The tests of stored data have real old
 //! directories.
 
-use helix_server::ids::NodeId;
-use helix_server::levels::Level;
+use helix_platform::ids::NodeId;
+use helix_platform::levels::Level;
 use helix_server::node::NodeError;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

@@ -46,7 +46,7 @@ fn a_replica_that_was_filled_again_can_lead() {
             let mut world = start(plan).await;
             let place = lose_oldest_segment(&mut world, is_cut).await;
             let [wal, root] = world.machines[place].disks();
-            assert!(helix_server::durable::inventory::find_loss(&root, &wal).unwrap().is_some());
+            assert!(helix_platform::durable::inventory::find_loss(&root, &wal).unwrap().is_some());
             assert!(starts(&mut world, place).await);
             settle().await;
             assert_eq!((leader(&world).await.0, world.witness.verdict()), (place, None));

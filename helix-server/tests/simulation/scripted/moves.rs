@@ -1,6 +1,6 @@
 //! Moves that meet old metadata, and blank disks.
 
-use helix_server::ids::NodeId;
+use helix_platform::ids::NodeId;
 
 use super::{SETTLED, block_on, calm_cluster_of, leader, takes_records};
 use crate::clients::{admin, mover};

@@ -1,6 +1,6 @@
 //! What a power failure may take with default settings, and what it leaves behind.
 
-use helix_server::partition::batch::Producer;
+use helix_kafka::batch::Producer;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{EndTxnResponse, InitProducerIdResponse};
 

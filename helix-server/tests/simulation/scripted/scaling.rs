@@ -1,6 +1,6 @@
 //! Nodes that join, leave or die while something else goes wrong.
 
-use helix_server::ids::NodeId;
+use helix_platform::ids::NodeId;
 use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse,
 };

@@ -1,6 +1,6 @@
 //! The sessions of the console's single sign-on.
 
-use helix_server::SimulatedSessions;
+use helix_console::SimulatedSessions;
 
 use super::*;
 

@@ -1,9 +1,8 @@
 //! Share groups whose leaders are cut off, restarted or lost.
 use serde_json::json;
 
-use super::lost_nodes;
 use super::moves::{settle, stop};
-use super::*;
+use super::{lost_nodes, *};
 use crate::clients::share_member::{GROUP_RESOURCE, Member};
 use crate::clients::sharing::{ACCEPT, GROUP};
 

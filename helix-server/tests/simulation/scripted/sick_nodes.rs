@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use helix_server::ids::NodeId;
+use helix_platform::ids::NodeId;
 use kafka_protocol::messages::{
     ApiKey, BrokerId, DeleteTopicsRequest, DeleteTopicsResponse, FetchResponse, UnregisterBrokerRequest,
     UnregisterBrokerResponse,

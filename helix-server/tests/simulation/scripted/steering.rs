@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use helix_server::partition::batch::Producer;
-use helix_server::peers::hello::Protocol;
+use helix_kafka::batch::Producer;
+use helix_replication::peers::handshake::hello::Protocol;
 use kafka_protocol::messages::{
     AddPartitionsToTxnResponse, EndTxnResponse, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };

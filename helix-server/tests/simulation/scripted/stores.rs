@@ -7,11 +7,10 @@ use object_store::ObjectStoreExt;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::lost_nodes;
 use super::moves::{move_to, settle, stop};
 use super::pairs::configure;
 use super::tiering::{cluster, read, stop_store, untiered, write};
-use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
+use super::{SETTLED, block_on, calm_plan, leader, lost_nodes, partition, start, takes_records};
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::{admin, mover, reader};
 use crate::machine::Machine;

@@ -2,7 +2,7 @@
 //!
 //! Sleeps pass in simulated time, which advances only while all tasks wait.
 
-use helix_server::levels::Level;
+use helix_platform::levels::Level;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, FetchResponse, IncrementalAlterConfigsResponse};
 use object_store::ObjectStoreExt;

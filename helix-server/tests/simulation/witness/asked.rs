@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use helix_raft::GroupId;
-use helix_server::controller::image::PartitionImage;
+use helix_replication::controller::image::PartitionImage;
 use parking_lot::Mutex;
 
 /// One request. Without a number, it cancels.

@@ -1,7 +1,7 @@
 //! Short forms of events for the log and for the fingerprint of a schedule.
 
+use helix_platform::env::Event;
 use helix_raft::HardState;
-use helix_server::env::Event;
 
 /// An event as three numbers.
 pub(super) fn mark(event: &Event<'_>) -> [u64; 3] {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use helix_platform::entry::Command;
 use helix_raft::{Body, GroupId, Index, Membership, Term};
-use helix_server::entry::Command;
 
 use super::shadow::{Logged, Shadow};
 

@@ -1,7 +1,7 @@
 //! What the failure of a log directory allows. Events don't say which replicas it has.
 
 use helix_raft::{GroupId, Index, Term};
-use helix_server::controller::commands::METADATA_GROUP;
+use helix_replication::controller::commands::METADATA_GROUP;
 
 use super::{Inner, Path, Place, Replica, Witness};
 

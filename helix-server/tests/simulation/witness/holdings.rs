@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use helix_platform::entry::Command;
 use helix_raft::{Body, Durability, Entry, GroupId, Incarnation, Index, ReplicaId, Term};
-use helix_server::entry::Command;
 
 use super::shadow::{Digest, Logged, Shadow};
 use crate::network::Place;

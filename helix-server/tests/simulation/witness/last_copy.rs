@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use helix_kafka::batch::BATCH_HEADER_BYTES;
 use helix_raft::{Body, Entry, GroupId, Index, Term};
-use helix_server::partition::batch::BATCH_HEADER_BYTES;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;

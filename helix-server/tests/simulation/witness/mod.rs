@@ -29,13 +29,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use helix_platform::entry::{Command, EntryTag};
+use helix_platform::env::{Event, Observer};
 use helix_raft::{
     Body, Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, ReplicaId, Role, Term,
     is_takeover_between,
 };
-use helix_server::controller::commands::METADATA_GROUP;
-use helix_server::entry::{Command, EntryTag};
-use helix_server::env::{Event, Observer};
+use helix_replication::controller::commands::METADATA_GROUP;
 use helix_wal::disk::Crash;
 use parking_lot::Mutex;
 

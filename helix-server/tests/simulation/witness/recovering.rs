@@ -1,7 +1,7 @@
 //! Checks that a replica opens as recovering exactly when it must.
 
 use helix_raft::{GroupId, Index, Term};
-use helix_server::controller::commands::METADATA_GROUP;
+use helix_replication::controller::commands::METADATA_GROUP;
 
 use super::Inner;
 use crate::network::Place;

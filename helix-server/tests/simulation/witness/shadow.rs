@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use helix_platform::entry::Command;
 use helix_raft::{Body, Durability, Index, Term};
-use helix_server::entry::Command;
 use helix_wal::disk::Crash;
 
 /// A short form of an entry's content.

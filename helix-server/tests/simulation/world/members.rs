@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use helix_raft::{Membership, ReplicaId};
-use helix_server::controller::commands::METADATA_GROUP;
-use helix_server::controller::image::ClusterImage;
-use helix_server::controller::node_states::NodeState;
+use helix_replication::controller::commands::METADATA_GROUP;
+use helix_replication::controller::image::ClusterImage;
+use helix_replication::controller::nodes::states::NodeState;
 
 use super::World;
 use crate::network::Place;

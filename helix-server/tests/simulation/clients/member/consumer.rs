@@ -1,6 +1,6 @@
 //! The same member under the consumer protocol (KIP-848). It keeps its partitions when its coordinator changes.
 
-use helix_server::watch;
+use helix_platform::watch;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

@@ -1,0 +1,10 @@
+//! The guard for responses, which the commands read from any cluster, and the console from other nodes.
+
+mod decode;
+mod samples;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use decode::{Guarded, decode_body, take_header};
+pub use table::RESPONSE_CHECKS;

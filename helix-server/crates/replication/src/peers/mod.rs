@@ -1,0 +1,38 @@
+//! The connections between the nodes of a cluster.
+//!
+//! Each pair of nodes has three *lanes*. Heartbeats, votes and other urgent messages use the *control* lane,
+//! which has its own thread. Log entries and their responses use the *data* lane. The payloads of large
+//! entries use the *bulk* lane, so that small messages do not queue after them, and so do requests in the name
+//! of users. On each lane, either node
+//! opens a connection to the other and only sends on it, so that a connection carries data in one direction.
+//! A node may open the data and bulk lanes several times; each such pair is a *stream*.
+//!
+//! Delivery is not reliable. A message that cannot be sent is dropped and counted, and its sender repeats it
+//! if necessary, as Raft does. Sending never blocks, and every queue is limited in bytes.
+//!
+//! Read [`handshake::hello`] (who may connect), [`codec::frame`] and [`codec`] (encoding), then `link` and `batch` (sending),
+//! `inbound` (receiving), `bulk` (messages sent in two parts), `downloads` (records that come through the
+//! store) and `heartbeats`.
+
+pub mod codec;
+mod context;
+mod events;
+mod handle;
+pub mod handshake;
+pub mod heartbeats;
+pub(crate) mod inbound;
+mod log_limits;
+mod options;
+pub(crate) mod outbound;
+mod roster;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use events::{Inbound, PeerEvents, PeerState, ReceivePermit};
+pub use handle::PeersHandle;
+pub use handle::start;
+pub use handshake::marks::PeerMarks;
+pub use options::RegisteredNode;
+pub use options::{HeartbeatTiming, PeerLimits, PeersOptions, StartPeersError};
+pub use outbound::queue::NotSent;

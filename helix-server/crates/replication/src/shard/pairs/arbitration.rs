@@ -1,0 +1,146 @@
+//! Finds the pairs whose other replica has failed, and continues them with the metadata's vote.
+
+use std::collections::BTreeMap;
+
+use helix_platform::entry::{Command, EntryTag};
+use helix_platform::levels::Level;
+use helix_raft::{GroupId, Role, Status, Term};
+use helix_wal::Payload;
+
+use crate::controller::commands::{self, METADATA_GROUP};
+use crate::controller::pairs::{Vote, VoteRequest};
+use crate::shard::core::Shard;
+
+/// While all nodes are well, pairs are checked only this often.
+const CALM_TICKS: u64 = 40;
+/// The election timeouts for which a follower may lag that has just been sick.
+const RELAPSE_TIMEOUTS: u64 = 4;
+
+impl Shard {
+    /// Finds the pairs that wait for their other replica, and wakes the task that asks for votes.
+    pub(crate) fn watch_pairs(&mut self) {
+        if self.is_current {
+            std::mem::take(&mut self.arbitration.damaged).into_iter().for_each(|it| self.note_damage(it));
+        }
+        let image = self.context.image.load_full();
+        let is_calm = || {
+            self.arbitration.stuck.is_empty() && !image.brokers().any(|it| self.peers.has_failed(it.replica))
+        };
+        if self.pairs.enabled.is_empty() || (!self.ticks.is_multiple_of(CALM_TICKS) && is_calm()) {
+            return;
+        }
+        let groups = match is_calm() {
+            true => Vec::from_iter(std::mem::take(&mut self.arbitration.unchecked)),
+            false => self.replicas.groups(),
+        };
+        self.use_votes();
+        let (mut stuck, mut is_due) = (BTreeMap::new(), false);
+        for group in groups.into_iter().filter(|it| self.pairs.enabled.contains_key(it)) {
+            let Some((patience_ticks, _)) = self.trouble(group) else { continue };
+            let since = self.arbitration.stuck.get(&group).copied().unwrap_or(self.ticks);
+            is_due |= self.ticks >= since + patience_ticks;
+            stuck.insert(group, since);
+        }
+        self.arbitration.stuck = stuck;
+        if is_due {
+            self.context.votes_due.notify_one();
+        }
+    }
+
+    /// If the pair waits and this replica could continue it: for how many ticks it should wait, and the term
+    /// of its last entry.
+    fn trouble(&self, group: GroupId) -> Option<(u64, Term)> {
+        let is_able = self.raft.may_ask_arbiter(group) && self.may_shrink(group);
+        let status = is_able.then(|| self.raft.status(group))??;
+        let (patience_ticks, last_term) =
+            (self.patience_ticks(group, &status)?, self.raft.term_at(group, status.last_index)?);
+        let is_admitted = self.context.image.load().arbiter().admits(group, self.context.me, last_term);
+        (is_admitted && self.peers.can_continue_alone(group)).then_some((patience_ticks, last_term))
+    }
+
+    fn patience_ticks(&self, group: GroupId, status: &Status) -> Option<u64> {
+        let (members, me) = (&status.membership, self.context.me);
+        let max_lag_ticks = |follower| match self.peers.is_on_probation(group, follower) {
+            true => self.max_lag_ticks().min(RELAPSE_TIMEOUTS * self.timeout_ticks()),
+            false => self.max_lag_ticks(),
+        };
+        let followers = || status.progress.iter().filter(|it| members.is_voter(it.replica));
+        let is_served = status.quorum_contact && (status.leader_ready || status.role != Role::Leader);
+        if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks(it.replica))
+            || members.all_voters().into_iter().any(|it| it != me && self.peers.holds_up_pair(group, it))
+        {
+            Some(if self.peers.yields_to_partner(group) { self.steady_ticks() } else { self.timeout_ticks() })
+        } else {
+            (!is_served || followers().any(|it| it.recovering)).then(|| self.steady_ticks())
+        }
+    }
+
+    pub(super) fn vote_requests(&mut self) -> Vec<VoteRequest> {
+        self.use_votes();
+        let stuck = self.arbitration.stuck.clone();
+        let request = |(group, since): (GroupId, u64)| {
+            let (_, last_term) =
+                self.trouble(group).filter(|(patience, _)| self.ticks >= since + patience)?;
+            let (topic_id, partition) = *self.pairs.enabled.get(&group)?;
+            // This replica's candidacy may hide the cause, so the pair stays due.
+            self.arbitration.stuck.insert(group, 0);
+            let vote = Vote { term: self.raft.ask_arbiter(group)?, replica: self.context.me };
+            Some(VoteRequest { topic_id, partition, vote, last_term })
+        };
+        stuck.into_iter().filter_map(request).collect()
+    }
+
+    pub(super) fn use_votes(&mut self) {
+        let image = self.context.image.load();
+        // The replica may have fallen sick since it asked.
+        for &group in self.arbitration.stuck.keys().filter(|it| self.peers.can_continue_alone(**it)) {
+            if let Some(vote) = image.arbiter().vote_in(group).filter(|it| it.replica == self.context.me) {
+                self.raft.arbiter_voted(group, vote.term);
+            }
+        }
+    }
+
+    /// This node has won the metadata in an election that may have lost votes.
+    pub(crate) fn suspend_votes(&mut self) {
+        let has_votes = self.context.image.load().levels().helix() >= Level::ARBITRATION;
+        self.arbitration.is_suspension_due = !has_votes;
+        let Some(replica) = self.replicas.get(METADATA_GROUP).filter(|_| has_votes) else { return };
+        let payload = Payload::from_chunks(vec![commands::Command::SuspendVotes.encode().into()]);
+        let command = Command::without_offsets(EntryTag::Extended, replica.track.next_offset(), payload);
+        self.propose_maintenance(METADATA_GROUP, command);
+    }
+
+    /// This node leads the metadata and has applied its whole log, which may have raised the level.
+    pub(crate) fn suspend_votes_if_due(&mut self) {
+        if self.arbitration.is_suspension_due {
+            self.suspend_votes();
+            self.arbitration.is_suspension_due = false;
+        }
+    }
+
+    /// A recovering replica may have lost synced entries, even those which show that it was alone. So it gives
+    /// no vote. A partner that has everything gets the metadata's vote instead.
+    pub(crate) fn note_damage(&mut self, group: GroupId) {
+        self.list_pairs();
+        let is_pair = group != METADATA_GROUP && self.replicas.targets(group).len() == 2;
+        if self.may_shrink(group)
+            || (is_pair && !self.is_current)
+            || self.may_have_gained_voters(group)
+            || self.may_have_lost_end(group)
+        {
+            self.raft.set_damaged(group, Term(u64::MAX));
+        } else {
+            self.limit_damage(group);
+        }
+        if !self.is_current {
+            self.arbitration.damaged.insert(group);
+        }
+    }
+
+    /// Lets a damaged replica vote for logs that reach its last vote from the metadata.
+    pub(crate) fn limit_damage(&mut self, group: GroupId) {
+        let own =
+            self.context.image.load().arbiter().vote_in(group).filter(|it| it.replica == self.context.me);
+        self.raft.set_damaged(group, own.map_or(Term::ZERO, |it| it.term));
+    }
+}
