@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use helix_kafka::batch::BATCH_HEADER_BYTES;
+use helix_platform::entry::EntryTag;
 use helix_raft::{Body, Entry, GroupId, Index, Term};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use tokio::time::Instant;
 
-use super::{Command, EntryTag, Inner, Place, Witness};
+use super::{Command, Inner, Place, Witness};
 
 /// A shard learns of its node's condition at its next tick.
 const KNOWN_AFTER: Duration = Duration::from_millis(200);
