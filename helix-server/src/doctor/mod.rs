@@ -8,13 +8,13 @@ mod ports;
 
 use std::path::Path;
 
-use finding::{Finding, Verdict};
 use helix_platform::config::ServerConfig;
 use helix_platform::env::Env;
 use helix_tools::commands::failure::Failure;
 use helix_tools::commands::output::Output;
 use serde_json::Value;
 
+use self::finding::{Finding, Verdict};
 use crate::node;
 
 /// Checks the machine for a node with this configuration. Returns whether the node can run well.

@@ -23,8 +23,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use can_stop::CanStop;
-use disk::DiskWatch;
 use futures_util::future::BoxFuture;
 use helix_api::handlers::Services;
 use helix_api::handlers::table::SERVED;
@@ -50,23 +48,25 @@ use helix_replication::controller::image::ClusterImage;
 use helix_replication::controller::levels::migration;
 use helix_replication::shard::Shards;
 use helix_replication::shard::mailbox::Mailboxes;
-pub use parts::NodeError;
-use parts::Parts;
-use peers::events::Delivery;
-use recovery::cluster_recovery::ClusterRecovery;
-use recovery::force_election::Recovery;
-use start::closed_start::ClosedStart;
-use start::engine::Engine;
-use start::joining::Joined;
-pub use start::last_start::check_last_start;
-use start::listeners::{ListenError, Listeners, TcpListeners};
-pub use start::own_directory::check_directory;
-pub(crate) use start::own_directory::check_log_dirs;
-use start::registration::Registration;
-use supervisor::NodeSupervisor;
 use tracing::{error, info, warn};
 
+use self::can_stop::CanStop;
+use self::disk::DiskWatch;
 use self::health::HealthWatch;
+pub use self::parts::NodeError;
+use self::parts::Parts;
+use self::peers::events::Delivery;
+use self::recovery::cluster_recovery::ClusterRecovery;
+use self::recovery::force_election::Recovery;
+use self::start::closed_start::ClosedStart;
+use self::start::engine::Engine;
+use self::start::joining::Joined;
+pub use self::start::last_start::check_last_start;
+use self::start::listeners::{ListenError, Listeners, TcpListeners};
+pub use self::start::own_directory::check_directory;
+pub(crate) use self::start::own_directory::check_log_dirs;
+use self::start::registration::Registration;
+use self::supervisor::NodeSupervisor;
 
 /// How long a stopping node waits for a stalled disk.
 const STALLED_STOP_LIMIT: Duration = Duration::from_secs(10);

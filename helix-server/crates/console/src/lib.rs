@@ -37,15 +37,16 @@ use helix_platform::ops::readiness::ReadinessCheck;
 use helix_platform::security::listener::Security;
 use helix_platform::security::quota::address_limits::AddressLimits;
 use helix_schemas::Registry;
-use http::turns::Turns;
-pub use login::open_addresses::OpenAddresses;
-use login::sessions::Sessions;
-use login::sign_on::SignOn;
+
+use self::http::turns::Turns;
+pub use self::login::open_addresses::OpenAddresses;
+use self::login::sessions::Sessions;
+use self::login::sign_on::SignOn;
 #[cfg(any(test, feature = "testing"))]
-pub use login::simulated::SimulatedSessions;
-use messages::Readers;
+pub use self::login::simulated::SimulatedSessions;
+use self::messages::Readers;
 #[cfg(any(test, feature = "testing"))]
-pub use messages::fuzzed::prepare_search;
+pub use self::messages::fuzzed::prepare_search;
 
 /// Passwords that are checked at the same time. Each check takes milliseconds of processor time.
 const MAX_PASSWORD_CHECKS: usize = 2;

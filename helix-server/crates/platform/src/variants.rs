@@ -7,7 +7,10 @@ use serde::de::value::{Error, U32Deserializer};
 /// position.
 #[track_caller]
 pub fn assert_pinned<T: DeserializeOwned>(count: usize) {
-    let refusal = T::deserialize(U32Deserializer::<Error>::new(u32::MAX)).err().unwrap().to_string();
+    let refusal = T::deserialize(U32Deserializer::<Error>::new(u32::MAX))
+        .err()
+        .expect("no enum has so many variants")
+        .to_string();
     assert!(
         refusal.ends_with(&format!("variant index 0 <= i < {count}")),
         "{} doesn't have {count} variants ({refusal}): pin the bytes of a new one, and never remove one",

@@ -32,14 +32,13 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use decimal::Decimal;
-pub use definition::{Definition, Kind};
-pub use encoder::Encoder;
+pub use self::decimal::Decimal;
+pub use self::definition::{Definition, Kind};
+pub use self::encoder::Encoder;
 #[doc(hidden)]
-pub use encoder::encode_record;
-pub use findings::Findings;
-pub use protobuf::{Client, Indexes, Leniency};
-pub use registry::Registry;
-pub use schema::Schema;
-pub use source::Source;
-pub use source::{Remarks, TYPE_FIELD};
+pub use self::encoder::encode_record;
+pub use self::findings::Findings;
+pub use self::protobuf::{Client, Indexes, Leniency};
+pub use self::registry::Registry;
+pub use self::schema::Schema;
+pub use self::source::{Remarks, Source, TYPE_FIELD};

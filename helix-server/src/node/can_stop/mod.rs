@@ -11,7 +11,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use groups::Groups;
 use helix_api::handlers::Services;
 use helix_broker::broker::Broker;
 use helix_platform::config::topic::ISR_SHRINK;
@@ -26,6 +25,8 @@ use helix_replication::controller::levels::metadata_replicas;
 use helix_replication::peers::handshake::hello::Identity;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use self::groups::Groups;
 
 /// How long the other nodes may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

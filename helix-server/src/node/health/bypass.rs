@@ -7,7 +7,7 @@ use std::time::Duration;
 use helix_broker::broker::Broker;
 use helix_platform::config::topic::via_store::VIA_STORE;
 use helix_platform::ops::conditions::{Condition, Finding};
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_platform::ops::reports::via_store::{SharedCounts, cause};
 
 use super::symptoms::INTERVAL;

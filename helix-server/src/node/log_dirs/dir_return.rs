@@ -11,7 +11,7 @@ use helix_platform::entry::{ToRaft, ToWal};
 use helix_raft::GroupId;
 use helix_replication::log_dirs::{Location, LogDir, LogDirs};
 use helix_replication::partition::compaction::clean_section::CleanedSegmentId;
-use helix_replication::shard::compaction::clean_section::{delete_unnamed, named_segments};
+use helix_replication::shard::compaction::named_segments::{delete_unnamed, named_segments};
 use helix_replication::shard::compaction::parts::CompactionParts;
 use helix_replication::shard::log::entries::delete_record;
 use helix_replication::shard::mailbox::FoundLogs;

@@ -9,7 +9,7 @@ use helix_platform::ids::ClusterId;
 use helix_platform::store::StoreError;
 use helix_replication::controller::commands::METADATA_GROUP;
 use helix_replication::tier::remote::PATIENCE;
-use helix_replication::tier::shared::transfer::folder;
+use helix_replication::tier::via_store::transfer::folder;
 use tokio::time::sleep;
 
 use super::users;

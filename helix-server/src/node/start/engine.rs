@@ -33,7 +33,7 @@ use helix_replication::shard::{Shard, ShardContext, Shards, TICK};
 use helix_replication::tier::Tier;
 use helix_replication::tier::read::Reader;
 use helix_replication::tier::remote::Remote;
-use helix_replication::tier::shared::Sharing;
+use helix_replication::tier::via_store::Sharing;
 use helix_wal::RecoveredGroup;
 use tokio::sync::{Notify, mpsc};
 

@@ -8,7 +8,7 @@ use helix_platform::entry::ToRaft;
 use helix_raft::{GroupId, Index};
 use helix_replication::log_dirs::{Leftovers, LogDir};
 use helix_replication::partition::compaction::clean_section::CleanedSegmentId;
-use helix_replication::shard::compaction::clean_section::{delete_unnamed, named_segments};
+use helix_replication::shard::compaction::named_segments::{delete_unnamed, named_segments};
 use helix_wal::{DamageScope, RecoveredGroup};
 
 /// What the WALs hold.

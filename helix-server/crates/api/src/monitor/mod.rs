@@ -8,4 +8,4 @@ pub mod recorder;
 pub mod reports;
 pub mod survey;
 
-pub use affected::Affected;
+pub use self::affected::Affected;

@@ -39,6 +39,6 @@ pub mod share;
 pub mod subjects;
 pub mod transactions;
 
-pub use groups::topic::GroupCoordinators;
-pub use machine::CoordinatorError;
-pub use transactions::topic::TransactionCoordinators;
+pub use self::groups::topic::GroupCoordinators;
+pub use self::machine::CoordinatorError;
+pub use self::transactions::topic::TransactionCoordinators;

@@ -12,18 +12,18 @@ mod survey;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use archived::Archived;
-use described::{Described, Member};
 use helix_broker::coordinator::share::held::Held;
 use helix_kafka::wire::described::SHARE;
 use helix_platform::ids::NodeId;
 use helix_platform::ordered::OrderBy;
 use helix_platform::security::acl::Operation;
-use lag::{Commits, Extents, Lag};
 use serde::{Deserialize, Serialize};
-use stuck::Stuck;
-use survey::Surveyed;
 
+use self::archived::Archived;
+use self::described::{Described, Member};
+use self::lag::{Commits, Extents, Lag};
+use self::stuck::Stuck;
+use self::survey::Surveyed;
 use super::cluster::alarms::Alarm;
 use super::cluster::transactions;
 use super::http::pages::{Order, Page, Wanted};

@@ -18,7 +18,6 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use cookies::Cookie;
 use futures_util::future::BoxFuture;
 use helix_platform::ops::http::MetricsAccess;
 use helix_platform::security::acl::{CLUSTER, Operation, ResourceKind};
@@ -26,8 +25,9 @@ use helix_platform::security::login::users::{ProvenUser, Users};
 use helix_platform::security::login::{Login, Mechanism, Progress};
 use helix_platform::security::principal::Principal;
 use serde::Deserialize;
-use viewer::Viewer;
 
+use self::cookies::Cookie;
+use self::viewer::Viewer;
 use super::Console;
 use super::http::refusal::Refusal;
 

@@ -17,8 +17,8 @@ use helix_platform::security::acl::Operation;
 use helix_replication::controller::image::{TopicImage, internal_topics};
 use helix_replication::partition::reader::dirt;
 use serde::{Deserialize, Serialize};
-use usage::{ClusterUse, may_be_tiered};
 
+use self::usage::{ClusterUse, may_be_tiered};
 use super::cluster::alarms::Alarm;
 use super::cluster::health::Nodes;
 use super::cluster::log_dirs::{self, LogDirRow};

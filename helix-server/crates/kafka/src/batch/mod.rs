@@ -32,18 +32,17 @@ mod zstd_contexts;
 
 use bytes::Buf;
 
-pub use self::allowance::Allowance;
-pub use self::allowance::Effort;
 pub(crate) use self::allowance::MAX_DECOMPRESSED_BYTES;
+pub use self::allowance::{Allowance, Effort};
 pub use self::decompress::decompressor_bytes;
 pub use self::error::{BatchError, InvalidRecord};
-pub use self::lookup::Lookup;
-pub use self::lookup::{TimestampedOffset, first_at_or_after, newest_record};
+pub use self::lookup::{Lookup, TimestampedOffset, first_at_or_after, newest_record};
 pub use self::marker::{Marker, Producer};
 pub use self::rules::{ProduceRules, StoredCompression, TimestampRule};
 pub use self::schema_ids::SchemaIds;
-pub use self::validate::{Checked, validate_fully, validate_quickly, validate_with};
-pub use self::validate::{ValidBatch, validate_produce};
+pub use self::validate::{
+    Checked, ValidBatch, validate_fully, validate_produce, validate_quickly, validate_with,
+};
 
 /// The size of a batch header.
 pub const BATCH_HEADER_BYTES: usize = 61;

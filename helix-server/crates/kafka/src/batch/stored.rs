@@ -73,6 +73,7 @@ impl<'a> StoredRecords<'a> {
 
     /// The next record, with any offset of its batch. Earlier releases stored compressed records that share
     /// one, or claim one outside the batch, at which a reader would skip them or stop.
+    #[expect(clippy::should_implement_trait, reason = "the record borrows from the reader")]
     pub fn next(&mut self) -> Result<Option<StoredRecord<'_>>, BatchError> {
         let Some(mut record) = self.stream.next()? else { return Ok(None) };
         let header = self.stream.header();

@@ -23,10 +23,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, PutMode};
-pub use variables::CREDENTIALS_VARIABLE;
 
 use self::fallback::Fallback;
 use self::folder::Folder;
+pub use self::variables::CREDENTIALS_VARIABLE;
 use crate::durable::private;
 use crate::env::Env;
 

@@ -22,13 +22,12 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-pub use driver::Search;
-pub use driver::{FoundingEvent, answer};
 use helix_platform::durable::founded::{FoundedCluster, Founding, FoundingMember};
 use helix_platform::ids::{ClusterId, NodeId, ReplicaId};
 use helix_raft::planted;
 use thiserror::Error;
 
+pub use self::driver::{FoundingEvent, Search, answer};
 use crate::peers::codec::control::FoundingStatus;
 use crate::peers::handshake::hello::Identity;
 

@@ -129,7 +129,7 @@ impl EpochCache {
     /// The epochs as of an earlier entry of this epoch, which `next_offset` follows. Applying the entries
     /// after it leads to the current epochs again.
     #[must_use]
-    pub(crate) fn as_of(mut self, epoch: i32, next_offset: i64) -> Self {
+    pub(crate) fn back_to(mut self, epoch: i32, next_offset: i64) -> Self {
         self.entries.retain(|entry| entry.epoch <= epoch);
         // If the log start has moved past that entry since, the first epoch is only known from the new start
         // on.
@@ -283,12 +283,12 @@ mod tests {
     #[test]
     fn epochs_as_of_an_earlier_entry_exclude_later_ones() {
         let whole = cache(&[(2, 10), (4, 20), (7, 35)]);
-        let as_of = |epoch, next_offset| pairs(&whole.clone().as_of(epoch, next_offset));
-        assert_eq!(as_of(7, 40), pairs(&whole));
-        assert_eq!(as_of(7, 35), pairs(&whole), "an epoch begins before its first record");
-        assert_eq!(as_of(4, 35), [(2, 10), (4, 20)]);
-        assert_eq!(as_of(1, 10), []);
-        assert_eq!(as_of(2, 7), [(2, 7)], "the log's start has moved past that entry since");
+        let back_to = |epoch, next_offset| pairs(&whole.clone().back_to(epoch, next_offset));
+        assert_eq!(back_to(7, 40), pairs(&whole));
+        assert_eq!(back_to(7, 35), pairs(&whole), "an epoch begins before its first record");
+        assert_eq!(back_to(4, 35), [(2, 10), (4, 20)]);
+        assert_eq!(back_to(1, 10), []);
+        assert_eq!(back_to(2, 7), [(2, 7)], "the log's start has moved past that entry since");
     }
 
     #[test]

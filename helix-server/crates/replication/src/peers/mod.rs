@@ -29,10 +29,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use events::{Inbound, PeerEvents, PeerState, ReceivePermit};
-pub use handle::PeersHandle;
-pub use handle::start;
-pub use handshake::marks::PeerMarks;
-pub use options::RegisteredNode;
-pub use options::{HeartbeatTiming, PeerLimits, PeersOptions, StartPeersError};
-pub use outbound::queue::NotSent;
+pub use self::events::{Inbound, PeerEvents, PeerState, ReceivePermit};
+pub use self::handle::{PeersHandle, start};
+pub use self::handshake::marks::PeerMarks;
+pub use self::options::{HeartbeatTiming, PeerLimits, PeersOptions, RegisteredNode, StartPeersError};
+pub use self::outbound::queue::NotSent;

@@ -5,13 +5,13 @@ use helix_platform::entry::EntryTag;
 use helix_platform::ids::NodeId;
 use helix_platform::levels::{HELIX_VERSION, Level};
 
-use super::core::ShardContext;
 use crate::controller::commands::{BaseCommand, ClientListener, Command, CommandError};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::controller::machine::MetadataMachine;
 use crate::controller::nodes::registration::not_supported;
 use crate::peers::handshake::hello::Refusal;
+use crate::shard::context::ShardContext;
 
 impl ShardContext {
     /// Nodes must know the command, and support the levels that it raises. Also returns the address

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use helix_platform::config::WriteDurability;
 use helix_platform::config::topic::TopicConfig;
 use helix_platform::durable::state::suspect::SuspectLogUpdate;
-use helix_raft::{Durability, GroupId, planted};
+use helix_raft::{GroupId, planted};
 use tracing::{debug, warn};
 
-use super::replicas::record::Contents;
-use super::replicas::replica::Machine;
 use crate::shard::core::Shard;
-use crate::shard::replicas::replica::Relaxation;
+use crate::shard::log::durability::{Relaxation, required_durability};
+use crate::shard::replicas::record::Contents;
+use crate::shard::replicas::replica::Machine;
 
 impl Shard {
     /// Applies a changed configuration of a group's topic, or of the broker.
@@ -40,16 +39,8 @@ impl Shard {
         replica.unsynced.limits = config.flush;
         let named = config.write_durability.or(self.context.config.started().named_durability());
         self.raft.set_sole_voter_syncs(group, named.is_none() && !planted("only-replica-unsynced"));
-        let required = match named {
-            // A node that has begun with syncs has no reason to give them up.
-            None if is_only_replica => self.context.required,
-            Some(WriteDurability::Fsync) => Durability::Synced,
-            Some(WriteDurability::ReplicationOnly) | None => Durability::PageCache,
-        };
-        let relaxed = self.context.required == Durability::PageCache
-            || required == Durability::Synced
-            || self.relaxation == Relaxation::Recorded;
-        if !relaxed {
+        let required = required_durability(named, self.context.required, is_only_replica);
+        if !self.relaxation.allows(self.context.required, required) {
             return self.request_relaxation();
         }
         if let Some(replica) = self.replicas.get_mut(group) {
@@ -61,10 +52,9 @@ impl Shard {
     }
 
     fn request_relaxation(&mut self) {
-        if self.relaxation != Relaxation::NotRequested {
+        if !self.relaxation.request() {
             return;
         }
-        self.relaxation = Relaxation::Requested;
         let (shards, number) = (self.context.shards.clone(), self.context.number);
         let recorded = Box::new(move || shards.relaxation_recorded(number));
         if self.context.findings.send(SuspectLogUpdate::Relaxed { recorded }).is_err() {

@@ -2,13 +2,17 @@
 //!
 //! A shard is one task with a mailbox. Everything that concerns a group is a message to its shard. Only the
 //! shard touches the group, so no locks are needed.
+//!
+//! A record passes `core`, `propose`, `process_ready`, `log/writer` and `apply`. Each other feature has a folder, whose
+//! types own its state and make its decisions. The methods of [`Shard`] there only connect them to Raft and the
+//! replicas.
 
 mod admission;
-mod channel;
+mod apply;
 pub mod compaction;
 mod configure;
+mod context;
 mod core;
-mod early;
 mod leadership;
 pub mod log;
 pub mod log_dirs;
@@ -17,15 +21,19 @@ mod maintenance;
 mod mirror;
 pub mod moves;
 mod pairs;
-mod peer_watch;
+mod peers;
 mod process_ready;
+mod propose;
 mod queries;
 pub mod recovery;
-mod references;
 pub mod repair;
 mod replicas;
 mod tier;
+mod timing;
+mod via_store;
 mod work;
 
-pub use self::core::{Shard, ShardContext, TICK};
+pub use self::context::ShardContext;
+pub use self::core::Shard;
 pub use self::mailbox::Shards;
+pub use self::timing::TICK;

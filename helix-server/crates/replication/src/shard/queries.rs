@@ -2,10 +2,11 @@
 
 use helix_raft::{GroupId, ReplicaId};
 
-use super::replicas::replica::Replica;
 use crate::partition::producers::ProducerBatch;
-use crate::shard::core::{Shard, TICK};
+use crate::shard::core::Shard;
 use crate::shard::mailbox::{MemberStatus, QuorumStatus};
+use crate::shard::replicas::replica::Replica;
+use crate::shard::timing::TICK;
 
 impl Shard {
     /// Starts to transfer leadership of a group to another replica.

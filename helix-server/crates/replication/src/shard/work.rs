@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use helix_raft::{GroupId, ReplicaId};
+use helix_raft::GroupId;
 
 #[derive(Default)]
 pub(super) struct Work {
@@ -16,21 +16,15 @@ pub(super) struct Work {
     pub(super) reconfiguring: BTreeSet<GroupId>,
     /// Groups with a new leader, and pairs with new voters, since the in-sync replicas were published.
     pub(super) newly_led: BTreeSet<GroupId>,
-    /// Followers that get their logs again at the pace of moves.
-    pub(super) refilling: BTreeSet<(GroupId, ReplicaId)>,
 }
 
 impl Work {
     /// Drops all work for a replica that has left service.
     pub(super) fn forget(&mut self, group: GroupId) {
         // Without `..`, the compiler demands a decision for each new queue.
-        let Self { gathering, refused_starts, untrimmed, reconfiguring, newly_led, refilling } = self;
+        let Self { gathering, refused_starts, untrimmed, reconfiguring, newly_led } = self;
         for queue in [gathering, refused_starts, untrimmed, reconfiguring, newly_led] {
             queue.remove(&group);
-        }
-        let followers = (group, ReplicaId(0))..=(group, ReplicaId(u64::MAX));
-        for refill in Vec::from_iter(refilling.range(followers).copied()) {
-            refilling.remove(&refill);
         }
     }
 }

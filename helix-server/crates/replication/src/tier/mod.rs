@@ -1,6 +1,6 @@
 //! Tiered topics: leaders `upload` segments to the store and `describe` them there, each replica `trim`s its
 //! own log, and clients `read` the rest. A partition that has lost its disks can `attach` its history again.
-//! The store also carries `shared` objects between racks. Only `node::object_deletion` deletes objects.
+//! The store also carries records between racks (`via_store`). Only `node::object_deletion` deletes objects.
 
 mod attach;
 mod audit;
@@ -20,9 +20,9 @@ pub mod remote;
 mod replica;
 mod report;
 pub mod set_aside;
-pub mod shared;
 mod trim;
 mod upload;
+pub mod via_store;
 pub mod worker;
 
 use std::collections::BTreeSet;
@@ -33,14 +33,14 @@ use arc_swap::ArcSwap;
 use helix_platform::config::live::LiveConfig;
 use helix_platform::env::Env;
 use helix_platform::ids::NodeId;
-use helix_platform::ops::metrics::shared_objects::SharedObjectMetrics;
+use helix_platform::ops::metrics::via_store::SharedObjectMetrics;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::probe::Probe;
 use self::read::{MAX_LOADS, Reader};
 use self::remote::Remote;
-use self::shared::Sharing;
+use self::via_store::Sharing;
 use crate::cluster::ClusterLink;
 use crate::cluster::health::HealthView;
 use crate::controller::image::ClusterImage;

@@ -11,12 +11,11 @@ mod parse;
 mod resolve;
 mod types;
 
-pub(super) use compare::reads;
-pub(super) use essence::Essence;
-use parse::Parser;
-pub(super) use resolve::Resolved;
-use types::{Named, Type};
-
+pub(super) use self::compare::reads;
+pub(super) use self::essence::Essence;
+use self::parse::Parser;
+pub(super) use self::resolve::Resolved;
+use self::types::{Named, Type};
 use super::input::{Checked, Input};
 use super::source::{SchemaError, Source};
 

@@ -8,12 +8,12 @@ mod types;
 mod validate;
 mod values;
 
-pub(super) use compare::reads;
-pub(super) use documents::Documents;
-pub(super) use outline::check;
 use serde::de::IgnoredAny;
-pub(super) use validate::validate;
 
+pub(super) use self::compare::reads;
+pub(super) use self::documents::Documents;
+pub(super) use self::outline::check;
+pub(super) use self::validate::validate;
 use super::source::{MAX_DEPTH, SchemaError, max_json_bytes};
 
 /// Copies JSON without its white space. Parsing it would round its numbers.

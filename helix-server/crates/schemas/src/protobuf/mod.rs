@@ -16,16 +16,16 @@ mod syntax;
 mod tree;
 mod whole_syntax;
 
-pub(super) use compare::reads;
-pub(super) use compiled::Compiled;
-pub use descriptor_text::Leniency;
 use helix_kafka::schema_framing::Framed;
 use helix_platform::ordered::OrderBy;
-pub use indexes::{Client, Indexes};
 use parking_lot::Mutex;
-use print::Printer;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
 
+pub(super) use self::compare::reads;
+pub(super) use self::compiled::Compiled;
+pub use self::descriptor_text::Leniency;
+pub use self::indexes::{Client, Indexes};
+use self::print::Printer;
 use super::bounded::SizeLimit;
 use super::cost::Cost;
 use super::input::{Checked, Input};

@@ -22,4 +22,4 @@ pub(crate) mod survey;
 mod tests;
 pub(crate) mod topics;
 
-pub(crate) use link::Side;
+pub(crate) use self::link::Side;

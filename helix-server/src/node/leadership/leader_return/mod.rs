@@ -12,9 +12,10 @@ use helix_broker::broker::calls::leader_request::HandOverError;
 use helix_platform::config::topic::leader_racks::LeaderRacks;
 use helix_platform::ops::conditions::Fitness;
 use helix_raft::{GroupId, ReplicaId};
-use schedule::Schedule;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use tracing::{debug, info, warn};
+
+use self::schedule::Schedule;
 
 /// Time between two checks of all partitions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

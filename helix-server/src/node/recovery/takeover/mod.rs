@@ -1,5 +1,5 @@
 //! Lets a replica on this node continue a group that has lost its majority with replaced disks.
-//! `controller/takeover_rules.rs` decides, and the metadata records the decision.
+//! `controller/recovery/takeover_rules.rs` decides, and the metadata records the decision.
 
 pub(crate) mod automatic;
 pub(super) mod forced;

@@ -15,7 +15,6 @@ mod store_wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-use encode::{FetchReply, FetchedPartition, FetchedTopic};
 use futures_util::future::{maybe_done, select};
 use helix_broker::broker::fetch::Reach;
 use helix_broker::broker::fetch::sessions::{Parking, PartitionSummary, RequestedPartition, TopicKey};
@@ -27,13 +26,14 @@ use helix_platform::watch;
 use helix_replication::partition::view::{PartitionView, ReadState, WatchGuard};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{FetchRequest, TopicName};
-use options::FetchOptions;
-use plan::{FetchPlan, PlannedPartition, SessionPart};
-use read::{Round, read_all};
-use reading_pace::ReadingPace;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::encode::{FetchReply, FetchedPartition, FetchedTopic};
+use self::options::FetchOptions;
+use self::plan::{FetchPlan, PlannedPartition, SessionPart};
+use self::read::{Round, read_all};
+use self::reading_pace::ReadingPace;
 use super::access::rights::RightsVersion;
 use super::context::{Services, Session};
 use super::request::{PendingOutcome, Reply, Request, Started, decode};

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use check::Admission;
 use helix_broker::broker::Broker;
 use helix_broker::coordinator::transactions::state::Member;
 use helix_kafka::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
@@ -42,12 +41,13 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::messages::{ApiKey, BrokerId, ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
-use permission::Joining;
-use replica::{Source, Steering, Taker, steered};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::check::Admission;
+use self::outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
+use self::permission::Joining;
+use self::replica::{Source, Steering, Taker, steered};
 use super::access::rights::Rights;
 use super::context::{Services, Session};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};

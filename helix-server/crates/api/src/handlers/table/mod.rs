@@ -20,8 +20,6 @@ use super::access::{
     alter_client_quotas, alter_user_scram_credentials, create_acls, delete_acls, describe_acls,
     describe_client_quotas, describe_user_scram_credentials, sasl_authenticate, sasl_handshake,
 };
-use super::api_versions;
-use super::audit;
 use super::cluster::{
     alter_partition_reassignments, alter_replica_log_dirs, describe_cluster, describe_log_dirs,
     describe_quorum, elect_leaders, list_partition_reassignments, unregister_broker, update_features,
@@ -42,6 +40,7 @@ use super::transactions::{
     add_offsets_to_txn, add_partitions_to_txn, describe_producers, describe_transactions, end_txn,
     init_producer_id, list_transactions, txn_offset_commit, write_txn_markers,
 };
+use super::{api_versions, audit};
 
 /// Where a response tells its client for how long it is held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,10 +30,10 @@ use helix_replication::controller::image::{ClusterImage, TopicImage};
 use helix_replication::partition::reader::{by_time, dirt};
 use helix_replication::partition::view::PartitionView;
 use parking_lot::Mutex;
-use remote::Growth;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use self::remote::Growth;
 use crate::handlers::Services;
 use crate::monitor::open_transactions;
 

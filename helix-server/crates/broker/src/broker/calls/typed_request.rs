@@ -9,8 +9,8 @@ use helix_platform::versioned;
 use helix_raft::{GroupId, Incarnation, ReplicaId};
 use helix_replication::cluster::health::{HealthReport, Impaired};
 use helix_replication::peers::handshake::hello::Protocol;
-use helix_replication::tier::shared::layout::Portion;
-use helix_replication::tier::shared::transfer::Failure;
+use helix_replication::tier::via_store::layout::Portion;
+use helix_replication::tier::via_store::transfer::Failure;
 use serde::{Deserialize, Serialize};
 
 use super::returns::Returns;

@@ -17,9 +17,9 @@ use helix_replication::controller::image::ClusterImage;
 use helix_replication::controller::levels;
 use helix_replication::controller::moves::healing::Outages;
 use helix_replication::controller::moves::{Reason, Reassignment};
-use load::{Detail, Loads};
 use tokio::time::Instant;
 
+use self::load::{Detail, Loads};
 use super::Broker;
 use super::controller::SubmitError;
 

@@ -22,10 +22,10 @@ use helix_replication::controller::image::internal_topics::{
     GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, config_of,
 };
 use helix_replication::controller::image::{PartitionImage, TopicImage};
-use placing::in_parts;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use self::placing::in_parts;
 use super::Broker;
 use crate::broker::controller::SubmitError;
 

@@ -17,7 +17,7 @@ use helix_replication::partition::append::request::{Acks, AppendError, AppendReq
 use helix_replication::partition::producers::Origin;
 use helix_replication::peers::NotSent;
 use helix_replication::peers::codec::user_call::UserCallPart;
-use helix_replication::tier::shared::transfer::DEADLINE;
+use helix_replication::tier::via_store::transfer::DEADLINE;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 

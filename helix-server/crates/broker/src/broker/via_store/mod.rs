@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use helix_kafka::batch::reference::{Downloaded, Reference, Replicas};
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_raft::planted;
 use helix_replication::partition::append::request::{AppendError, Appended, Produced, append_replies};
-use helix_replication::tier::shared::SharingState;
-use helix_replication::tier::shared::queue::{Held, Outcome, Waiting};
+use helix_replication::tier::via_store::SharingState;
+use helix_replication::tier::via_store::queue::{Held, Outcome, Waiting};
 use tokio::time::Instant;
 
 use super::Broker;

@@ -1,9 +1,9 @@
 //! Decides which replicas get a batch through the store.
 
 use helix_kafka::batch::reference::Replicas;
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_raft::{GroupId, ReplicaId};
-use helix_replication::tier::shared::SharingState;
+use helix_replication::tier::via_store::SharingState;
 
 use crate::broker::Broker;
 

@@ -11,11 +11,11 @@ use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
 use helix_platform::backoff::Backoff;
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_raft::ReplicaId;
-use helix_replication::tier::shared::layout::{Layout, Portion};
-use helix_replication::tier::shared::queue::Outcome;
-use helix_replication::tier::shared::transfer::{DEADLINE, Failure};
+use helix_replication::tier::via_store::layout::{Layout, Portion};
+use helix_replication::tier::via_store::queue::Outcome;
+use helix_replication::tier::via_store::transfer::{DEADLINE, Failure};
 use tokio::time::{Instant, sleep_until};
 
 use crate::broker::Broker;

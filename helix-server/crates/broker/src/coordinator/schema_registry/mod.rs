@@ -10,7 +10,7 @@ mod service;
 mod turns;
 mod valid_ids;
 
-pub use ownership::note_possible_loss;
-pub(crate) use sender::Forwarded;
-pub use sender::Sender;
-pub use service::SchemaRegistry;
+pub use self::ownership::note_possible_loss;
+pub(crate) use self::sender::Forwarded;
+pub use self::sender::Sender;
+pub use self::service::SchemaRegistry;

@@ -21,4 +21,4 @@ mod tests;
 mod turns;
 pub mod window;
 
-pub use keeper::ask_here;
+pub use self::keeper::ask_here;

@@ -21,9 +21,10 @@ pub mod transactions;
 mod walk;
 
 use bytes::Bytes;
-pub use schema::Schema;
 use thiserror::Error;
-use walk::Walker;
+
+pub use self::schema::Schema;
+use self::walk::Walker;
 
 /// The memory that decoding a request header may allocate: enough for thousands of tagged fields, although
 /// none is defined.

@@ -28,7 +28,7 @@ const ACCESS: &[&str] = &[
 
 const LIMITS: &[&str] = &["max.connections", RATE];
 
-/// Limits too. With a value of 0 they also decide access; see `controller::bans`.
+/// Limits too. With a value of 0 they also decide access; see `controller::access::bans`.
 pub const OF_ADDRESSES: &[&str] = &[PER_IP, OVERRIDES];
 
 const ORDINARY: &[&str] = &[

@@ -7,10 +7,9 @@ pub(super) mod table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use assignment::{Assignor, MigrationPolicy};
-use offset_reset::OffsetReset;
-use table::{GROUP_PROPERTIES, GroupProperty};
-
+use self::assignment::{Assignor, MigrationPolicy};
+use self::offset_reset::OffsetReset;
+use self::table::{GROUP_PROPERTIES, GroupProperty};
 use super::BrokerConfig;
 
 /// What holds for one group.

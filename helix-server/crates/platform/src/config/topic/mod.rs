@@ -13,14 +13,14 @@ pub mod via_store;
 
 use std::collections::BTreeMap;
 
-use compaction::TopicCompaction;
-pub use defaults::OnBrokers;
-use flush::FlushLimits;
 use helix_kafka::batch::{StoredCompression, TimestampRule};
-pub use table::TOPIC_PROPERTIES;
 use thiserror::Error;
-use tier::Tiering;
 
+use self::compaction::TopicCompaction;
+pub use self::defaults::OnBrokers;
+use self::flush::FlushLimits;
+pub use self::table::TOPIC_PROPERTIES;
+use self::tier::Tiering;
 use super::sources::suggest;
 use super::value::kind::{ConfigKind, Parsed, Valid, parse};
 use super::value::{CompressionType, GzipLevel, TimestampType};

@@ -12,9 +12,8 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use address::HostPort;
-use kind::ConfigKind;
-
+use self::address::HostPort;
+use self::kind::ConfigKind;
 use super::sources::suggest;
 
 /// The text for a value that is not set.

@@ -10,7 +10,7 @@ use loom::sync::atomic::{AtomicBool, AtomicU8};
 #[path = "phase.rs"]
 mod phase;
 
-use phase::{AfterTurn, Phase};
+use self::phase::{AfterTurn, Phase};
 
 /// A task that receives one message from each sender. Loom's threads share one real thread, so `Rc` is
 /// enough.

@@ -22,11 +22,11 @@ use axum::routing::{MethodRouter, get, post};
 use axum::serve::{IncomingStream, Listener};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use origin_check::{OriginCheck, Refusal, is_from_command};
 use serde::Serialize;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::oneshot;
 
+use self::origin_check::{OriginCheck, Refusal, is_from_command};
 use super::metrics::Metrics;
 use super::readiness::{Readiness, ReadinessCheck};
 use super::reports::missing_acls::{LEFT_OUT_PATH, MISSING_ACLS_PATH};

@@ -16,29 +16,16 @@ mod racks;
 mod requests;
 mod scrape;
 mod series;
-pub mod shared_objects;
+pub mod via_store;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-pub use broker::{BrokerSample, LedPartition, OfflinePartition, QuorumSample, ReplicaSample};
-pub use cluster::Surveyed;
-pub use cluster::{
-    ClusterSample, CompactedSample, GroupSample, OffsetSample, OpenTransactions, PartitionSample,
-    TopicSample, Traffic,
-};
-pub use disks::DiskTraffic;
-use disks::DisksCollector;
 use futures_util::future::BoxFuture;
 use helix_wal::{DiskSpace, WalStats};
-use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
-pub use log_dirs::LogDirSample;
-pub use pauses::watch_pauses;
-use process::ProcessCollector;
-pub use process::resident_bytes;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::metrics::counter::Counter;
@@ -46,16 +33,27 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
-use racks::RackMetrics;
-pub use requests::{RequestCounters, RequestKind, TopicRequests};
-pub use scrape::HistorySample;
-pub use scrape::{BudgetSample, NodeSample};
-use scrape::{
+
+pub use self::broker::{BrokerSample, LedPartition, OfflinePartition, QuorumSample, ReplicaSample};
+pub use self::cluster::{
+    ClusterSample, CompactedSample, GroupSample, OffsetSample, OpenTransactions, PartitionSample, Surveyed,
+    TopicSample, Traffic,
+};
+pub use self::disks::DiskTraffic;
+use self::disks::DisksCollector;
+use self::histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
+pub use self::log_dirs::LogDirSample;
+pub use self::pauses::watch_pauses;
+use self::process::ProcessCollector;
+pub use self::process::resident_bytes;
+use self::racks::RackMetrics;
+pub use self::requests::{RequestCounters, RequestKind, TopicRequests};
+pub use self::scrape::{BudgetSample, HistorySample, NodeSample};
+use self::scrape::{
     CertificateCollector, ConditionCollector, DiskCollector, HistoryCollector, NodeCollector, Source,
     WalCollector,
 };
-use shared_objects::SharedObjectMetrics;
-
+use self::via_store::SharedObjectMetrics;
 use crate::ops::conditions::Finding;
 use crate::security::listener::CertificateInUse;
 

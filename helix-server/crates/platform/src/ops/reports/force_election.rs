@@ -2,7 +2,7 @@
 //! elections.
 //!
 //! The command sends its request over HTTP (`POST /admin/recover`). This file has the messages and the
-//! command; the node's side is `node/force_election.rs`.
+//! command; the node's side is `node/recovery/force_election.rs`.
 
 use std::fmt;
 use std::io::{self, Write};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ops::metrics::shared_objects::{Bypass, SharedObjectMetrics};
+use crate::ops::metrics::via_store::{Bypass, SharedObjectMetrics};
 use crate::ordered::OrderBy;
 
 /// A reason with a smaller part of the direct bytes is not worth naming.
@@ -18,8 +18,8 @@ pub struct SharedCounts {
     pub saved_bytes: u64,
     /// In the order of [`Bypass::ALL`].
     pub bypassed_bytes: [u64; Bypass::ALL.len()],
-    pub(crate) puts: u64,
-    pub(crate) gets: u64,
+    pub puts: u64,
+    pub gets: u64,
 }
 
 /// The growth in each second, for the console.

@@ -11,9 +11,9 @@ use std::fmt;
 use aws_lc_rs::rand;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use scram::{ClientFirst, ScramExchange, ScramHash};
-use users::Users;
 
+use self::scram::{ClientFirst, ScramExchange, ScramHash};
+use self::users::Users;
 use super::principal::Principal;
 
 /// The longest first message of SCRAM. A connection keeps several copies of it before anything is proved.

@@ -13,4 +13,4 @@ mod discovery;
 pub mod fuzzed;
 pub mod provider;
 
-pub use claims::Identity;
+pub use self::claims::Identity;

@@ -16,21 +16,21 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use arc_swap::ArcSwap;
-use certificate::SERVER_AUTH;
-use certificate_advice::{REISSUE, explained};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
-use stores::StorePasswords;
-use subject::Subject;
 use thiserror::Error;
-use truststore::Truststore;
 use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::ext::pkix::ExtendedKeyUsage;
 
+use self::certificate::SERVER_AUTH;
+use self::certificate_advice::{REISSUE, explained};
+use self::stores::StorePasswords;
+use self::subject::Subject;
+use self::truststore::Truststore;
 use crate::config::access::listeners::{ClientAuth, TlsFiles};
 use crate::secrets;
 

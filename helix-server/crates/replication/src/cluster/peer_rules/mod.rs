@@ -8,7 +8,7 @@ mod count;
 mod lead;
 pub mod stop;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod turn;
 
 use std::collections::BTreeSet;

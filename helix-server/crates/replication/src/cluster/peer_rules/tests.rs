@@ -25,7 +25,7 @@ fn health(nodes: &[Fitness]) -> HealthView {
     HealthView { nodes, ..HealthView::default() }
 }
 
-fn snapshot(nodes: &[Fitness]) -> PeerSnapshot {
+pub(crate) fn snapshot(nodes: &[Fitness]) -> PeerSnapshot {
     PeerSnapshot::new(ME, Arc::new(health(nodes)), Reach::default())
 }
 
@@ -36,7 +36,7 @@ fn with_offline_replica() -> PeerSnapshot {
     PeerSnapshot::new(ME, Arc::new(health), Reach::default())
 }
 
-fn follower(replica: ReplicaId) -> ReplicaProgress {
+pub(crate) fn follower(replica: ReplicaId) -> ReplicaProgress {
     ReplicaProgress {
         replica,
         matched: END,
@@ -48,7 +48,7 @@ fn follower(replica: ReplicaId) -> ReplicaProgress {
     }
 }
 
-fn leading(followers: &[ReplicaProgress]) -> Status {
+pub(crate) fn leading(followers: &[ReplicaProgress]) -> Status {
     let voters = [ME].into_iter().chain(followers.iter().map(|it| it.replica));
     let membership = Membership::of_voters(Vec::from_iter(voters));
     Status {

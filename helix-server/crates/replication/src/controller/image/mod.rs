@@ -16,11 +16,6 @@ pub mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use attachments::{Attachment, Attachments};
-use console_sessions::ConsoleSessions;
-use deleted_topics::DeletedTopics;
-use forgotten_groups::ForgottenGroups;
-use group_configs::GroupConfigs;
 use helix_platform::config::agreement::NodeSettings;
 use helix_platform::config::topic::tier::{asks_for_deletion, is_true};
 use helix_platform::config::topic::{ISR_SHRINK, MIRROR};
@@ -29,9 +24,14 @@ use helix_platform::levels::{Level, Levels};
 use helix_platform::security::quota::QuotaTable;
 use helix_raft::{GroupId, Incarnation, ReplicaId};
 use serde::{Deserialize, Serialize};
-use topics::{BrokerLoad, TopicChange, Topics};
 use uuid::Uuid;
 
+use self::attachments::{Attachment, Attachments};
+use self::console_sessions::ConsoleSessions;
+use self::deleted_topics::DeletedTopics;
+use self::forgotten_groups::ForgottenGroups;
+use self::group_configs::GroupConfigs;
+use self::topics::{BrokerLoad, TopicChange, Topics};
 use super::access::Access;
 use super::commands::{
     BaseCommand, BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange,

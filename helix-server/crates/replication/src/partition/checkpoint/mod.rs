@@ -68,13 +68,13 @@ impl PartitionCheckpoint {
     /// that begins there needs exactly this state. A later state would include entries that an unclean
     /// recovery may lose and replace with others.
     #[must_use]
-    pub(crate) fn as_of(self, index: Index, leader_epoch: i32, next_offset: i64) -> Self {
+    pub(crate) fn back_to(self, index: Index, leader_epoch: i32, next_offset: i64) -> Self {
         Self {
             applied: index,
             next_offset,
             log_start: self.log_start.min(next_offset),
-            producers: self.producers.as_of(index.0, next_offset),
-            epochs: self.epochs.as_of(leader_epoch, next_offset),
+            producers: self.producers.back_to(index.0, next_offset),
+            epochs: self.epochs.back_to(leader_epoch, next_offset),
             compactable: self.compactable.map(|compactable| compactable.up_to(next_offset)),
             transactions: self.transactions.for_log_from(next_offset),
         }

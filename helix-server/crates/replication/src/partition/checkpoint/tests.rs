@@ -103,10 +103,10 @@ fn apply(partition: &mut Partition, log: &[Logged]) {
     }
 }
 
-fn as_of(checkpoint: PartitionCheckpoint, entry: Option<&Logged>) -> PartitionCheckpoint {
+fn back_to(checkpoint: PartitionCheckpoint, entry: Option<&Logged>) -> PartitionCheckpoint {
     match entry {
-        Some(entry) => checkpoint.as_of(entry.index, entry.term.0 as i32, entry.next_offset),
-        None => checkpoint.as_of(Index::ZERO, 0, 0),
+        Some(entry) => checkpoint.back_to(entry.index, entry.term.0 as i32, entry.next_offset),
+        None => checkpoint.back_to(Index::ZERO, 0, 0),
     }
 }
 
@@ -119,7 +119,7 @@ fn a_state_as_of_an_earlier_entry_excludes_later_ones() {
     let log = log_of(&[batch(1, 0), batch(1, 1), Step::Elected, batch(1, 2), batch(2, 0)]);
     let mut whole = partition(PartitionCheckpoint::default());
     apply(&mut whole, &log);
-    let early = as_of(whole.checkpoint(), log.get(1));
+    let early = back_to(whole.checkpoint(), log.get(1));
     assert_eq!((early.applied, early.next_offset), (Index(2), 2));
     let sequences =
         |id| early.producers.get(id).expect("known").batches().map(|b| b.first_sequence).collect::<Vec<_>>();
@@ -136,7 +136,7 @@ fn entries_that_replace_lost_ones_are_not_mixed_with_them() {
     apply(&mut whole, &lost);
     // The log continues with different entries, up to the same length.
     let instead = log_of(&[&common[..], &[Step::Elected, batch(3, 0), batch(3, 1)]].concat());
-    let mut other = partition(as_of(whole.checkpoint(), lost.get(1)));
+    let mut other = partition(back_to(whole.checkpoint(), lost.get(1)));
     apply(&mut other, &instead[2..]);
     let last = |id| {
         other.checkpoint().producers.get(id).and_then(|state| state.last_batch().map(|b| b.first_sequence))
@@ -155,7 +155,7 @@ proptest! {
         let mut whole = partition(PartitionCheckpoint::default());
         apply(&mut whole, &log);
         let cut = back.index(log.len() + 1);
-        let early = as_of(whole.checkpoint(), cut.checked_sub(1).map(|last| &log[last]));
+        let early = back_to(whole.checkpoint(), cut.checked_sub(1).map(|last| &log[last]));
         let mut again = partition(PartitionCheckpoint::decode(&early.encode(), 0).expect("just written"));
         apply(&mut again, &log[cut..]);
         let (whole, again) = (whole.checkpoint(), again.checkpoint());

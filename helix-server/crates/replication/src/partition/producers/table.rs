@@ -22,7 +22,7 @@ pub(crate) struct ProducerState {
     /// work: a producer that copies old records with their timestamps would be removed at once.
     pub(super) last_active_ms: i64,
     /// The last batches of that epoch, oldest first, at most [`KEPT_BATCHES`]. Empty if the state is as of an
-    /// earlier entry and all of them come after it: see [`ProducerTable::as_of`].
+    /// earlier entry and all of them come after it: see [`ProducerTable::back_to`].
     pub(super) batches: VecDeque<ProducerBatch>,
 }
 
@@ -95,18 +95,12 @@ impl ProducerTable {
         self.producers.is_empty()
     }
 
-    /// Index of the last entry applied.
-    #[cfg(test)]
-    pub(crate) fn applied_index(&self) -> u64 {
-        self.applied_index
-    }
-
     /// The state as of the earlier entry at `index`, which `next_offset` follows: without the batches after
     /// it. Older batches that those have displaced are gone, and epochs and expired producers are those of
     /// now, so this is not exactly the state of that time. But applying the entries after `index` leads to
     /// the same state again, and a producer without remaining batches may continue with any sequence.
     #[must_use]
-    pub(crate) fn as_of(mut self, index: u64, next_offset: i64) -> Self {
+    pub(crate) fn back_to(mut self, index: u64, next_offset: i64) -> Self {
         self.applied_index = self.applied_index.min(index);
         for state in self.producers.values_mut() {
             state.batches.retain(|batch| batch.base_offset < next_offset);

@@ -108,7 +108,7 @@ fn only_the_last_five_batches_are_recognised_as_duplicates() {
 #[test]
 fn a_producer_whose_batches_are_lost_may_continue() {
     let claims: Vec<_> = (0..7).map(|n| claim(1, 0, n * 2, 2)).collect();
-    let before = committed(&claims).table().clone().as_of(1, 100);
+    let before = committed(&claims).table().clone().back_to(1, 100);
     let producers = Producers::new(before);
     assert_eq!(producers.decide(&claim(1, 0, 14, 2)), Decision::Append);
     assert_eq!(producers.decide(&claims[6]), Decision::Append, "the batch is lost, so it is no duplicate");

@@ -275,7 +275,7 @@ proptest! {
         leader.commit();
         let (whole, first) = (leader.0.checkpoint(), start.index(leader.1.len()));
         let (offset, end) = (leader.1[first].base_offset.0 as i64, whole.next_offset);
-        let snapshot = whole.clone().as_of(Index(first as u64), 2, offset).encode();
+        let snapshot = whole.clone().back_to(Index(first as u64), 2, offset).encode();
         let mut follower = replica(PartitionCheckpoint::decode(&snapshot, 0).unwrap());
         for (index, command) in (1..).zip(&leader.1).skip(first) {
             follower.apply(Index(index), TERM, command, 0);

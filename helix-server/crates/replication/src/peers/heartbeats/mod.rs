@@ -6,14 +6,14 @@ pub mod clocks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use board::DigestBoard;
-use clocks::{Clocks, Heard, Moment};
 use helix_platform::ids::{Incarnation, NodeId, ReplicaId};
 use helix_platform::watch;
 use helix_raft::{Heartbeat, HeartbeatOptions, HeartbeatResponse, Heartbeats, Wake};
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use self::board::DigestBoard;
+use self::clocks::{Clocks, Heard, Moment};
 use super::codec::control::{self, ControlMessage};
 use super::context::PeerContext;
 use super::handshake::hello::{Identity, Lane};

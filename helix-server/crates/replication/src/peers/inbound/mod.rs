@@ -19,11 +19,11 @@ use helix_platform::security::tls::certificate_advice;
 use helix_platform::watch;
 use helix_raft::{GroupId, Message, MessageBody, planted};
 use parking_lot::Mutex;
-use reader::{PeerFrameReader, ReadFrameError};
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
 
+use self::reader::{PeerFrameReader, ReadFrameError};
 use super::codec::bulk::{Ready, Reassembly};
 use super::codec::control::{self, ControlMessage, UnknownControl};
 use super::codec::frame::{FRAME_HEADER_BYTES, FrameKind};

@@ -4,15 +4,17 @@
 //! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and
 //! runs a `pass` over it, up to the `spared` records. A replica that lacks a clean section, or has a damaged
 //! one, gets a `snapshot_transfer` from a `source`. Both write cleaned segments (`segment_writer`) and hand
-//! them to the shard, which alone changes sections (`shard/clean_section.rs`).
+//! them to the shard, which alone changes sections (`clean_section`).
 
 pub(crate) mod ages;
 mod allow;
-pub mod clean_section;
+pub(super) mod clean_section;
 mod cleaner_copy;
 pub(super) mod copied;
 mod due;
 mod error;
+pub mod named_segments;
+pub(super) mod needs;
 pub mod parts;
 mod pass;
 mod repair;

@@ -1,12 +1,14 @@
 //! Gives leaderships to other replicas, while this node stops, is sick or is demoted.
 
+use helix_platform::ids::NodeId;
 use helix_platform::invariant::impossible;
 use helix_raft::{GroupId, ReplicaId, Status};
 use tokio::sync::oneshot;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::cluster::peer_rules::{PeerSnapshot, voting_followers};
-use crate::shard::core::{Shard, TICK};
+use crate::shard::core::Shard;
+use crate::shard::timing::TICK;
 
 /// A node may lead partitions without another replica for days, so it doesn't look at every tick.
 const TICKS_PER_ROUND: u64 = 5;
@@ -83,9 +85,13 @@ impl Shard {
     pub(super) fn note_replication_wait(&mut self, group: GroupId, status: &Status) {
         let Some(quickest) = voting_followers(status).min_by_key(|it| it.lagging_ticks) else { return };
         let holds_up_pair = status.membership.voters.len() == 2
-            && u64::from(quickest.lagging_ticks) > USUAL_LAG_TIMEOUTS * self.timeout_ticks();
-        if holds_up_pair {
-            self.note_lagging_partner(quickest.replica);
+            && u64::from(quickest.lagging_ticks) > USUAL_LAG_TIMEOUTS * self.timing().timeout_ticks;
+        if holds_up_pair && self.peer_news.note_lag(quickest.replica, self.timing()) {
+            let node = self.context.cluster.node_of(quickest.replica).map(NodeId::get);
+            warn!(
+                node,
+                "writes to partitions with two replicas keep waiting for this node: check the link to it"
+            );
         }
         let wait_ms = quickest.lagging_ticks.saturating_mul(TICK.as_millis() as u32);
         if voting_followers(status).count() > 1 {

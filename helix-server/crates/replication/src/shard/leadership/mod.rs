@@ -1,6 +1,8 @@
 //! Leadership of groups: announces it to clients and the cluster, and confirms it.
 
+pub(super) mod announcer;
 mod hand_over;
+pub(super) mod wakes;
 
 use std::sync::atomic::Ordering;
 
@@ -11,11 +13,12 @@ use helix_raft::{GroupId, ReplicaId, Role, RoleChange, Status, planted};
 use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 
-use super::replicas::replica::Machine;
-use crate::cluster::leaders::{self, LeaderInfo};
+use self::announcer::announce;
+use crate::cluster::leaders::LeaderInfo;
 use crate::controller::recovery::takeover_rules::last_possible_cut;
 use crate::partition::view::Leadership;
-use crate::shard::core::{Shard, TICK};
+use crate::shard::core::Shard;
+use crate::shard::replicas::replica::Machine;
 
 impl Shard {
     /// A replica's role has changed. If it no longer leads, it stops serving clients at once.
@@ -44,7 +47,7 @@ impl Shard {
         if let Some(term) = announced {
             self.context.metrics.leadership_lost();
             self.replicas.set_led(group, false);
-            self.leader_updates.push((group, LeaderInfo { leader: None, term, in_sync: Vec::new() }));
+            self.announcer.note_change(group, LeaderInfo { leader: None, term, in_sync: Vec::new() });
         }
     }
 
@@ -92,8 +95,8 @@ impl Shard {
         }
         self.replicas.set_led(group, true);
         self.context.leaders.note_won(group);
-        self.leader_updates
-            .push((group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync }));
+        self.announcer
+            .note_change(group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync });
         self.leave_gap(group);
     }
 
@@ -105,7 +108,7 @@ impl Shard {
         groups.dedup();
         self.publish_in_sync(&groups);
         self.publish_following(&groups);
-        self.arbitration.unchecked.extend(groups.iter().filter(|it| self.pairs.enabled.contains_key(it)));
+        self.waits.note_active(groups.iter().copied().filter(|it| self.pairs.contains(*it)));
         self.work.untrimmed.extend(groups);
         for group in self.replicas.elected.clone() {
             if let Some(status) = self.raft.status(group) {
@@ -139,7 +142,7 @@ impl Shard {
                 updates.push((group, info));
             }
         }
-        self.announce(updates);
+        announce(&self.context, updates);
     }
 
     /// Shows a partition how many of its replicas are in sync. Those that a move adds are not missing.
@@ -163,54 +166,11 @@ impl Shard {
         }
     }
 
-    /// Announces all leadership changes since the last call in one go.
-    pub(super) fn announce_updates(&mut self) {
-        let updates = std::mem::take(&mut self.leader_updates);
-        if !updates.is_empty() {
-            self.announce(updates);
-        }
-    }
-
-    fn announce(&self, updates: Vec<(GroupId, LeaderInfo)>) {
-        for message in leaders::messages(&updates) {
-            self.context.cluster.broadcast(&message);
-        }
-        self.context.leaders.learn(updates);
-    }
-
-    /// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can
-    /// bear.
-    pub(super) fn on_wake(&mut self, replica: ReplicaId, bucket: helix_raft::Bucket) {
-        let next = self.next_wake.entry((replica, bucket)).or_default();
-        if *next <= self.ticks {
-            *next = self.ticks + self.raft.wake(replica, bucket) as u64;
-        }
-    }
-
-    /// Announces all groups that this node leads to the nodes that may have missed some.
-    pub(super) fn announce_again(&mut self) {
-        let nodes = std::mem::take(&mut self.uninformed);
-        if nodes.is_empty() {
-            return;
-        }
-        let info_of = |group| {
-            let info = self.context.leaders.get(group)?;
-            (info.leader == Some(self.context.me)).then_some((group, info))
-        };
-        // The nodes may have missed a resignation too.
-        let vacant =
-            self.context.leaders.with_leader(None).into_iter().filter(|it| self.replicas.contains(it.0));
-        let led = Vec::from_iter(self.replicas.led().into_iter().filter_map(info_of).chain(vacant));
-        for message in leaders::messages(&led) {
-            nodes.iter().for_each(|node| self.context.cluster.send_control(*node, &message));
-        }
-    }
-
     /// The in-sync replicas (ISR) of a group, this one first. As in Kafka, a replica joins the ISR once it
     /// has caught up, and leaves it when it is unreachable or has lagged for too long. A new leader continues
     /// with the ISR of the previous one.
     pub(super) fn in_sync(&self, group: GroupId, status: &Status) -> Vec<ReplicaId> {
-        let max_lag_ticks = self.max_lag_ticks();
+        let max_lag_ticks = self.timing().max_lag_ticks;
         let before = self.context.leaders.get(group).map(|info| info.in_sync);
         // All replicas are in sync while a partition has no records.
         let is_new = || self.replicas.get(group).is_some_and(|replica| replica.track.next_offset().0 == 0);
@@ -226,11 +186,6 @@ impl Shard {
             .filter(|p| status.membership.is_voter(p.replica))
             .map(|p| p.replica);
         std::iter::once(self.context.me).chain(followers).collect()
-    }
-
-    /// `replica.lag.time.max.ms` in ticks.
-    pub(super) fn max_lag_ticks(&self) -> u64 {
-        self.context.config.get().replica_lag_time_max_ms / TICK.as_millis() as u64
     }
 
     /// Publishes the digests of this shard's leaderships for the heartbeats.

@@ -5,7 +5,6 @@
 use std::collections::HashSet;
 
 use helix_platform::entry::Command;
-use helix_platform::invariant::impossible;
 use helix_platform::levels::Level;
 use helix_raft::{GroupId, Index, Snapshot};
 use helix_wal::Durability;
@@ -115,15 +114,19 @@ impl Shard {
     fn metadata_snapshot(&self) -> Option<Snapshot<Command>> {
         let replica = self.replicas.get(METADATA_GROUP)?;
         let (index, offset) = (replica.applied(), replica.track.committed_offset());
-        self.snapshot_at(METADATA_GROUP, index, self.raft.term_at(METADATA_GROUP, index)?, offset)
+        replica.snapshot_at(
+            METADATA_GROUP,
+            &self.raft,
+            index,
+            self.raft.term_at(METADATA_GROUP, index)?,
+            offset,
+        )
     }
 
     fn begin_metadata_at(&mut self, snapshot: &Snapshot<Command>) {
         let (group, index, term) = (METADATA_GROUP, snapshot.index, snapshot.term);
-        let Some(checkpoint) = self.checkpoint_of(group) else { return };
-        let Some(replica) = self.replicas.get_mut(group) else {
-            return impossible!("taking a snapshot has closed the metadata group");
-        };
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(checkpoint) = replica.checkpoint(group, &self.raft) else { return };
         (replica.starts_after, replica.checkpointed) = (index, replica.applied());
         // Either image is enough for a start.
         let records = vec![snapshot_record(group, snapshot), checkpoint_record(group, replica, &checkpoint)];

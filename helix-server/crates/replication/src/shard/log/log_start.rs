@@ -6,10 +6,10 @@ use helix_raft::{GroupId, Index, Term, planted};
 use helix_wal::{Durability, Offset};
 use tracing::{debug, warn};
 
+use super::checkpoint::{checkpoint_record, snapshot_with_section};
 use crate::partition::compaction::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::reader::limits;
 use crate::shard::core::Shard;
-use crate::shard::log::checkpoint::{checkpoint_record, snapshot_with_section};
 use crate::shard::mailbox::{SectionMessage, ShardMessage};
 use crate::shard::replicas::replica::Replica;
 
@@ -98,9 +98,11 @@ impl Shard {
             return false;
         }
         let Some(term) = self.raft.term_at(group, index) else { return false };
-        let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
-        let Some(checkpoint) = self.checkpoint_of(group) else { return false };
-        let obsolete = self.name_segments(group, &section);
+        let Some(snapshot) = replica.snapshot_at(group, &self.raft, index, term, offset) else {
+            return false;
+        };
+        let Some(checkpoint) = replica.checkpoint(group, &self.raft) else { return false };
+        let obsolete = self.named_segments.name(group, &section);
         let Some(replica) = self.replicas.get_mut(group) else {
             impossible!("taking a snapshot has closed group {group}");
             return false;
@@ -120,7 +122,7 @@ impl Shard {
         let is_repeated = has_cleaned_segments || view.segments().last().is_some();
         view.set_clean_section(section);
         if !obsolete.is_empty() && planted("pieces-go-first") {
-            self.delete_obsolete(group, &obsolete);
+            self.named_segments.delete(&self.context, group, &obsolete);
             self.work.refused_starts.insert(group);
             return true;
         }
@@ -152,6 +154,6 @@ impl Shard {
         if let Some((replica, view)) = replica.zip(self.context.partitions.get(group)) {
             view.transactions().forget_below(replica.start_offset.0 as i64);
         }
-        self.delete_obsolete(group, obsolete);
+        self.named_segments.delete(&self.context, group, obsolete);
     }
 }

@@ -13,11 +13,18 @@ pub(crate) struct Tails {
     /// The oldest first, each with its size, and `added_bytes` before it.
     entries: VecDeque<(GroupId, usize, usize)>,
     bytes: usize,
+    /// Groups that have left service, and whose entries are still listed.
+    closed: BTreeSet<GroupId>,
 }
 
 impl Tails {
     pub(crate) fn new(added_bytes: &Arc<AtomicUsize>) -> Self {
-        Self { added_bytes: Arc::clone(added_bytes), entries: VecDeque::new(), bytes: 0 }
+        Self {
+            added_bytes: Arc::clone(added_bytes),
+            entries: VecDeque::new(),
+            bytes: 0,
+            closed: BTreeSet::new(),
+        }
     }
 
     pub(crate) const fn bytes(&self) -> usize {
@@ -39,8 +46,17 @@ impl Tails {
         self.bytes -= self.entries.pop_front().map_or(0, |(_, bytes, _)| bytes);
     }
 
-    pub(crate) fn remove(&mut self, groups: &BTreeSet<GroupId>) {
-        self.entries.retain(|(group, ..)| !groups.contains(group));
+    /// A group has left service. [`Self::remove_closed`] removes all such groups in one pass.
+    pub(crate) fn close(&mut self, group: GroupId) {
+        self.closed.insert(group);
+    }
+
+    pub(crate) fn remove_closed(&mut self) {
+        if self.closed.is_empty() {
+            return;
+        }
+        let closed = std::mem::take(&mut self.closed);
+        self.entries.retain(|(group, ..)| !closed.contains(group));
         self.bytes = self.entries.iter().map(|(_, bytes, _)| bytes).sum();
     }
 }

@@ -11,6 +11,7 @@ use helix_raft::{GroupId, Index, Membership, Term};
 use helix_wal::{Lsn, Offset, Record, RecoveredGroup, StoredRecord};
 use tokio::sync::oneshot;
 
+use super::choice::DirChoice;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::compaction::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::view::PartitionView;
@@ -51,7 +52,7 @@ impl Shard {
         let Some(hard_state) = self.replicas.record(group).hard_state else {
             return impossible!("group {group} was open without a term and vote");
         };
-        let segments = self.named_segments.get(&group).cloned().unwrap_or_default();
+        let segments = self.named_segments.of(group);
         // A replica opens with a term and vote that are on disk.
         self.context.votes.persist(group, hard_state, move |stored| match stored {
             Ok(()) => drop(reply.send(ClosedReplica { states, segments })),
@@ -83,13 +84,18 @@ impl Shard {
         let checkpoint = Record {
             term,
             prev_term: term,
-            ..checkpoint_record(group, replica, &self.checkpoint_of(group)?)
+            ..checkpoint_record(group, replica, &replica.checkpoint(group, &self.raft)?)
         };
         if start == Index::ZERO {
             return Some([vec![checkpoint.clone()], vec![checkpoint]]);
         }
-        let snapshot =
-            self.snapshot_at(group, start, self.raft.term_at(group, start)?, replica.start_offset)?;
+        let snapshot = replica.snapshot_at(
+            group,
+            &self.raft,
+            start,
+            self.raft.term_at(group, start)?,
+            replica.start_offset,
+        )?;
         Some(
             [&*section, &copied]
                 .map(|section| vec![snapshot_with_section(group, &snapshot, section), checkpoint.clone()]),
@@ -111,12 +117,12 @@ impl Shard {
         }
         let mut state = state.into_iter().map(|record| StoredRecord { record, lsn: Lsn(0) });
         let log = RecoveredGroup { bounds, checkpoint: state.next_back(), snapshot: state.next() };
-        self.name_segments(group, &stored_section(&log).unwrap_or_default());
+        self.named_segments.name(group, &stored_section(&log).unwrap_or_default());
         self.recovered.insert(group, log);
         if self.context.dir(group).number == number {
             self.on_recorded(group, number);
         } else {
-            self.record_directory(group, DirChange::Assigned, &dir);
+            DirChoice::of(&self.context, group).record(DirChange::Assigned, &dir);
         }
         let _sent = done.send(());
     }

@@ -1,20 +1,22 @@
-//! Gives new replicas their log directories, closes those whose directory is offline, and opens them again.
+//! Closes the replicas whose log directory is offline, and opens them again.
 
+pub(super) mod choice;
 pub mod future_replica;
 mod refill;
+pub(super) mod refills;
 pub mod stopped_dir;
 
 use std::sync::Arc;
 
-use helix_platform::durable::log_dirs::directories::{DirChange, DirId};
+use helix_platform::durable::log_dirs::directories::DirId;
 use helix_platform::ids::METADATA_GROUP;
-use helix_raft::{GroupId, planted};
+use helix_raft::GroupId;
 
-use super::core::Shard;
-use super::log::checkpoint::stored_section;
-use super::mailbox::{DirMessage, FoundLogs, ShardMessage};
-use super::replicas::life_cycle::ReplicaEvent;
-use crate::log_dirs::{Location, LogDir};
+use crate::log_dirs::Location;
+use crate::shard::core::Shard;
+use crate::shard::log::checkpoint::stored_section;
+use crate::shard::mailbox::{DirMessage, FoundLogs, ShardMessage};
+use crate::shard::replicas::life_cycle::ReplicaEvent;
 
 impl Shard {
     pub(super) fn on_dir_message(&mut self, message: DirMessage) {
@@ -49,57 +51,6 @@ impl Shard {
         }
     }
 
-    /// Where the log of a replica is.
-    pub(super) fn locate(&self, group: GroupId) -> Location {
-        match self.context.dirs.locate(group) {
-            Location::Offline(_) | Location::Lost if planted("missing-directory-is-empty") => {
-                Location::Online(self.context.dir(group).number)
-            }
-            location => location,
-        }
-    }
-
-    /// The directory that suits a new replica best.
-    pub(super) fn best_directory(&self, group: GroupId) -> &Arc<LogDir> {
-        let context = &self.context;
-        context.dirs.choose(group, &context.hosted.get(), &context.config.get())
-    }
-
-    /// The directory that an operator has chosen for a replica, if it is online.
-    fn requested_directory(&self, group: GroupId) -> Option<&Arc<LogDir>> {
-        let dirs = &self.context.dirs;
-        dirs.with_id(dirs.future_of(group)?).filter(|dir| !dir.is_offline())
-    }
-
-    /// Gives a replica its first directory. `on_recorded` continues once that is durable.
-    pub(super) fn choose_directory(&self, group: GroupId) {
-        let dir = self.requested_directory(group).unwrap_or_else(|| self.best_directory(group));
-        self.record_directory(group, DirChange::Assigned, dir);
-    }
-
-    /// A replica that has left this node before may return to a directory that takes no new replicas. It then
-    /// moves on to another one.
-    pub(super) fn avoid_cordoned_directory(&self, group: GroupId) {
-        let (dirs, dir) = (&self.context.dirs, self.context.dir(group));
-        let is_unwelcome =
-            !dirs.is_single() && !dir.has_entries(group) && self.context.config.get().is_cordoned(&dir.path);
-        if is_unwelcome && self.requested_directory(group).is_none() {
-            dirs.change(DirChange::Future(group, Some(self.best_directory(group).id)), || {});
-        }
-    }
-
-    pub(super) fn record_directory(
-        &self,
-        group: GroupId,
-        change: fn(GroupId, DirId) -> DirChange,
-        dir: &LogDir,
-    ) {
-        let (shards, recorded) = (self.context.shards.clone(), DirMessage::Recorded(group, dir.number));
-        self.context
-            .dirs
-            .change(change(group, dir.id), move || shards.send(group, ShardMessage::Dir(recorded)));
-    }
-
     /// The state file has this directory for a group.
     pub(super) fn on_recorded(&mut self, group: GroupId, dir: usize) {
         if self.context.dirs.is_offline(group) {
@@ -129,7 +80,7 @@ impl Shard {
         self.context.damaged.mark(found.damaged.iter().copied().filter(counts));
         self.context.unusable.extend(found.unusable.iter().copied().filter(counts));
         for (&group, log) in found.logs.iter().filter(|(group, _)| counts(group)) {
-            self.name_segments(group, &stored_section(log).unwrap_or_default());
+            self.named_segments.name(group, &stored_section(log).unwrap_or_default());
             self.recovered.insert(group, log.clone());
         }
     }

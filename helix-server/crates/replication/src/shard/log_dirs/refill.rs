@@ -1,7 +1,6 @@
 //! Replaces a log that is in an offline or lost directory. The replica keeps its term and vote, and starts
 //! like one that was reset. `helix-raft/tests/model/directories.rs` shows why each condition is needed.
 
-use helix_platform::durable::log_dirs::directories::DirChange;
 use helix_raft::{GroupId, ReplicaId, planted, quorum};
 
 use crate::cluster::peer_rules::is_spare;
@@ -26,7 +25,7 @@ impl Shard {
         self.context.dirs.reserve(group, self.context.dirs.get(dir));
         self.recovered.remove(&group);
         if self.context.dirs.get(dir).has_entries(group) && self.may_be_last_copy(group) {
-            self.give_up(group, None, true);
+            self.rescue.give_up(&self.context, group, None, true);
         } else {
             self.delete_log(group);
         }
@@ -40,11 +39,6 @@ impl Shard {
             && self.replicas.targets(group).len() > 2
             && self.context.image.load().takeovers().of(group).is_none();
         !has_other_copies && !planted("refill-erases-copy")
-    }
-
-    /// The empty log is durable, so the state file may name its directory.
-    pub(crate) fn record_refill(&self, group: GroupId) {
-        self.record_directory(group, DirChange::Emptied, self.context.dir(group));
     }
 
     /// Whether a follower may give up its log. A majority must just have confirmed this leader without that
@@ -63,23 +57,16 @@ impl Shard {
             return false;
         }
         self.raft.assume_recovering(group, follower);
-        self.work.refilling.insert((group, follower));
+        self.refills.begin(group, follower);
         true
     }
 
     /// A follower that the group has come to need gets its log at full speed.
     pub(crate) fn is_refill_paced(&self, group: GroupId, follower: ReplicaId) -> bool {
-        self.work.refilling.contains(&(group, follower))
+        self.refills.contains(group, follower)
             && self.raft.status(group).is_some_and(|status| {
                 let in_sync = self.in_sync(group, &status);
                 quorum::has_majority(&status.membership, |voter| in_sync.contains(&voter))
             })
-    }
-
-    pub(crate) fn forget_ended_refills(&mut self) {
-        self.work.refilling.retain(|&(group, follower)| {
-            let progress = self.raft.status(group).map(|status| status.progress).unwrap_or_default();
-            progress.iter().any(|it| it.replica == follower && it.recovering)
-        });
     }
 }

@@ -3,29 +3,23 @@
 
 use helix_platform::ids::METADATA_GROUP;
 use helix_platform::invariant::impossible;
-use helix_raft::{ChangeError, GroupId, Membership, Position, ReplicaId, Status, Term, planted};
-use helix_wal::SpaceClass;
+use helix_raft::{ChangeError, GroupId, Membership, Position, ReplicaId, Status, Term};
 use tracing::{debug, warn};
 
+use super::attempt::{copies_left, waiting_stage};
+use super::copying::{CopyTurns, bytes_of};
+use super::member_steps::{Step, is_settled, next_step, next_step_keeping};
+use super::stage::{Changing, Stage};
 use crate::cluster::peer_rules::is_live;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::Move;
-use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
-use crate::shard::moves::member_steps::{Step, is_settled, next_step, next_step_keeping};
-use crate::shard::moves::stage::{Changing, Stage};
 use crate::shard::replicas::replica::Replica;
 
 /// Ticks between two attempts to change the members of groups.
 pub(crate) const RECONCILE_TICKS: u64 = 4;
 /// Ticks between two attempts for pairs that wait for a node. Thousands may do so for days.
 const SILENT_TICKS: u64 = 5 * RECONCILE_TICKS;
-/// A shard copies eight large partitions at a time, or a thousand small ones. That bounds the memory for
-/// entries on their way.
-const COPYING_BYTES: u64 = 32 << 20;
-const COUNTED_BYTES: (u64, u64) = (32 << 10, 4 << 20);
-/// An upper bound for the size of a membership entry.
-pub(crate) const ENTRY_BYTES: u64 = 4096;
 
 impl Shard {
     /// The metadata assigns these replicas to a group, or has news of its move or takeover.
@@ -43,11 +37,10 @@ impl Shard {
         self.context.image.load().moves().floor(group).unwrap_or_default()
     }
 
-    /// The target or the leader is new. Only an entry from now on shows that this replica has led the group to
-    /// the target: it may have been deposed long ago.
+    /// Begins a new attempt to change the members of a group, because its target or its leader is new.
     pub(crate) fn aim_anew(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(group) {
-            (replica.stage, replica.aimed_after) = (Stage::Queued, replica.track.last_index());
+            replica.attempt.restart(replica.track.last_index());
             self.work.reconfiguring.insert(group);
         }
     }
@@ -89,33 +82,21 @@ impl Shard {
         self.replicas.groups().into_iter().filter(|group| is_changing(*group)).collect()
     }
 
-    /// The nodes that don't vote follow the metadata as learners.
-    fn learners_of<'a>(
-        &self,
-        group: GroupId,
-        image: &'a ClusterImage,
-    ) -> impl Iterator<Item = ReplicaId> + use<'a> {
-        let learners =
-            image.brokers().filter(move |broker| group == METADATA_GROUP && !image.is_voter(broker.node));
-        learners.map(|broker| broker.replica)
-    }
-
     /// Takes the next step in every group that this node leads and whose members differ from those assigned.
     pub(crate) fn reconcile_members(&mut self) {
-        let is_copying =
-            |it: &&GroupId| self.replicas.get(**it).is_some_and(|it| matches!(it.stage, Stage::Copying(_)));
-        let mut copying_bytes =
-            self.work.reconfiguring.iter().filter(is_copying).map(|it| self.counted_bytes(*it)).sum();
+        let is_copying = |it: &&GroupId| {
+            self.replicas.get(**it).is_some_and(|it| matches!(it.attempt.stage, Stage::Copying(_)))
+        };
+        let mut turns = CopyTurns::default();
+        self.work.reconfiguring.iter().filter(is_copying).for_each(|group| turns.take(&self.context, *group));
         for group in self.work.reconfiguring.clone() {
-            let is_silent = self.replicas.get(group).is_some_and(|it| matches!(it.stage, Stage::Silent(_)));
-            if is_silent
-                && !self.ticks.is_multiple_of(SILENT_TICKS)
-                && self.pairs.enabled.contains_key(&group)
-            {
+            let is_silent =
+                self.replicas.get(group).is_some_and(|it| matches!(it.attempt.stage, Stage::Silent(_)));
+            if is_silent && !self.ticks.is_multiple_of(SILENT_TICKS) && self.pairs.contains(group) {
                 continue;
             }
             self.guarded(group, |shard| {
-                if !shard.reconcile_group(group, &mut copying_bytes) {
+                if !shard.reconcile_group(group, &mut turns) {
                     shard.work.reconfiguring.remove(&group);
                 }
             });
@@ -125,7 +106,7 @@ impl Shard {
     }
 
     /// Returns whether the group needs another step.
-    fn reconcile_group(&mut self, group: GroupId, copying_bytes: &mut u64) -> bool {
+    fn reconcile_group(&mut self, group: GroupId, turns: &mut CopyTurns) -> bool {
         if self.follow_takeover(group) {
             return true;
         }
@@ -144,10 +125,7 @@ impl Shard {
         }
         let is_current = group == METADATA_GROUP && !image.voters().is_empty();
         let voters = if is_current { image.voters() } else { self.replicas.targets(group) }.to_vec();
-        let target = Membership {
-            learners: self.learners_of(group, &image).collect(),
-            ..Membership::of_voters(voters)
-        };
+        let target = Membership { learners: learners_of(group, &image), ..Membership::of_voters(voters) };
         let counts = |member| is_live(&status, member) && !self.is_kept_out(group, &status, member);
         let mut before = image.moves().of(group).into_iter().flat_map(|one| &one.before).map(|it| it.replica);
         let former = before.find(|it| status.membership.learners.contains(it) && !target.contains(*it));
@@ -159,8 +137,9 @@ impl Shard {
         if step == Step::Done && !is_moving {
             return false;
         }
-        let stage = if self.knows_enough(group, status.term) {
-            self.take_step(group, step, &status, image.moves().of(group), copying_bytes)
+        let is_confirmed = self.replicas.get(group).is_some_and(|it| it.attempt.is_confirmed(status.term));
+        let stage = if group == METADATA_GROUP || is_confirmed {
+            self.take_step(group, step, &status, image.moves().of(group), turns)
         } else {
             Stage::Unconfirmed
         };
@@ -168,15 +147,9 @@ impl Shard {
             self.context.moves_due.notify_one();
         }
         if let Some(replica) = self.replicas.get_mut(group) {
-            replica.stage = stage;
+            replica.attempt.stage = stage;
         }
         true
-    }
-
-    /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a move.
-    fn knows_enough(&self, group: GroupId, term: Term) -> bool {
-        let is_confirmed = self.replicas.get(group).is_some_and(|replica| replica.confirmed_in == term);
-        group == METADATA_GROUP || is_confirmed || planted("old-image-steers")
     }
 
     fn take_step(
@@ -185,7 +158,7 @@ impl Shard {
         mut step: Step,
         status: &Status,
         moving: Option<&Move>,
-        copying_bytes: &mut u64,
+        turns: &mut CopyTurns,
     ) -> Stage {
         if let (Step::ChangeVoters(candidates), Some(moving)) = (&mut step, moving)
             && !candidates.is_empty()
@@ -202,13 +175,12 @@ impl Shard {
                 let mut new = next.learners.clone();
                 new.retain(|learner| !status.membership.contains(*learner));
                 if !new.is_empty() && group != METADATA_GROUP {
-                    let mut added = new.iter().filter(|disk| moving.is_some_and(|one| one.adds(**disk)));
-                    if let Some(full) = added.find(|disk| !self.may_copy(group, **disk)) {
+                    if let Some(full) = new.iter().find(|disk| self.lacks_room(group, moving, **disk)) {
                         return Stage::NoRoom(*full);
-                    } else if *copying_bytes >= COPYING_BYTES {
+                    } else if turns.is_full() {
                         return Stage::Queued;
                     }
-                    *copying_bytes += self.counted_bytes(group);
+                    turns.take(&self.context, group);
                 }
                 self.change_members(group, &next);
                 Stage::Copying(new)
@@ -218,39 +190,26 @@ impl Shard {
             {
                 Stage::Switching
             }
-            Step::ChangeVoters(_) => {
-                let silent = status
-                    .progress
-                    .iter()
-                    .filter(|it| !it.heard || self.is_kept_out(group, status, it.replica))
-                    .map(|progress| progress.replica);
-                let (mut learners, silent) = (status.membership.learners.clone(), silent.collect::<Vec<_>>());
-                learners.retain(|learner| !silent.contains(learner));
-                let has_caught_up = |learner: &ReplicaId| {
-                    status.progress.iter().any(|it| it.replica == *learner && it.matched >= status.commit)
-                };
-                if learners.iter().all(has_caught_up) && !silent.is_empty() {
-                    Stage::Silent(silent)
-                } else if let Some(full) = learners
-                    .iter()
-                    .find(|it| !self.may_copy(group, **it) && moving.is_some_and(|one| one.adds(**it)))
-                {
-                    Stage::NoRoom(*full)
-                } else {
-                    Stage::Copying(learners)
-                }
-            }
+            Step::ChangeVoters(_) => waiting_stage(
+                status,
+                |member| self.is_kept_out(group, status, member),
+                |disk| self.lacks_room(group, moving, disk),
+            ),
         }
+    }
+
+    /// Whether a move adds a disk that has no room for the group.
+    fn lacks_room(&self, group: GroupId, moving: Option<&Move>, disk: ReplicaId) -> bool {
+        moving.is_some_and(|one| one.adds(disk))
+            && !self.copy_permits.allows(&self.context, &self.replicas, group, disk)
     }
 
     /// The group has the members of its move. That counts once they are committed in an entry of this attempt.
     fn arrive(&mut self, group: GroupId, status: &Status) -> Stage {
-        let committed = &status.committed_membership;
-        let is_recent = self.replicas.get(group).is_some_and(|replica| committed.index > replica.aimed_after);
-        if is_recent && committed.membership == status.membership {
-            return Stage::Arrived(Position::new(committed.index, status.term));
+        if let Some(position) = self.replicas.get(group).and_then(|it| it.attempt.arrival(status)) {
+            return Stage::Arrived(position);
         }
-        if self.has_space(group)
+        if self.context.has_space_for_members(group)
             && let Err(refused) = self.raft.restate_membership(group)
         {
             debug!(%group, %refused, "cannot end a move now");
@@ -258,30 +217,8 @@ impl Shard {
         Stage::Switching
     }
 
-    /// Whether a disk is a target of the group's move, and has room for all that the group has by now.
-    pub(crate) fn may_copy(&self, group: GroupId, to: ReplicaId) -> bool {
-        let is_left = || !self.replicas.targets(group).contains(&to);
-        self.copy_permits.get(&(group, to)).is_some_and(|max_bytes| self.bytes_of(group) <= *max_bytes)
-            || (planted("left-target-is-filled") && is_left())
-    }
-
-    fn has_space(&self, group: GroupId) -> bool {
-        self.context.dir(group).wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
-    }
-
-    /// Copies that wait at damage must not take the turns of all others.
-    fn counted_bytes(&self, group: GroupId) -> u64 {
-        let is_stuck = self.context.repairs.is_beyond_repair(group);
-        if is_stuck { 0 } else { self.bytes_of(group).clamp(COUNTED_BYTES.0, COUNTED_BYTES.1) }
-    }
-
-    fn bytes_of(&self, group: GroupId) -> u64 {
-        let view = self.context.partitions.get(group);
-        view.and_then(|view| stored_bytes(&self.context.dir(group).wal, &view)).unwrap_or(0)
-    }
-
     fn change_members(&mut self, group: GroupId, target: &Membership) -> bool {
-        if !self.has_space(group) {
+        if !self.context.has_space_for_members(group) {
             return false;
         }
         let (voters, learners) = (&target.voters, &target.learners);
@@ -309,17 +246,10 @@ impl Shard {
     pub(crate) fn changing(&self) -> Vec<Changing> {
         let changing = |&group: &GroupId| {
             let replica = self.replicas.get(group)?;
-            let (term, stage) = (replica.announced?, replica.stage.clone());
+            let (term, stage) = (replica.announced?, replica.attempt.stage.clone());
             let status = self.raft.status(group)?;
-            let entries = status.last_index.0.saturating_sub(status.start_index.0).max(1);
-            let lacks = |disk: &ReplicaId| {
-                let progress = status.progress.iter().find(|progress| progress.replica == *disk);
-                let behind =
-                    status.last_index.0.saturating_sub(progress.map_or(0, |progress| progress.matched.0));
-                behind.min(entries) as f64 / entries as f64
-            };
-            let new = self.replicas.targets(group).iter().filter(|disk| !status.membership.is_voter(**disk));
-            let bytes_left = (new.map(lacks).sum::<f64>() * self.bytes_of(group) as f64) as u64;
+            let copies = copies_left(&status, self.replicas.targets(group));
+            let bytes_left = (copies * bytes_of(&self.context, group) as f64) as u64;
             Some(Changing { group, term, stage, bytes_left })
         };
         self.work.reconfiguring.iter().filter_map(changing).collect()
@@ -329,8 +259,14 @@ impl Shard {
     pub(crate) fn on_image_confirmed(&mut self, groups: &[(GroupId, Term)]) {
         for (group, term) in groups {
             if let Some(replica) = self.replicas.get_mut(*group) {
-                replica.confirmed_in = *term;
+                replica.attempt.confirm(*term);
             }
         }
     }
+}
+
+/// The nodes that don't vote follow the metadata as learners.
+fn learners_of(group: GroupId, image: &ClusterImage) -> Vec<ReplicaId> {
+    let learners = image.brokers().filter(|broker| group == METADATA_GROUP && !image.is_voter(broker.node));
+    learners.map(|broker| broker.replica).collect()
 }

@@ -1,48 +1,41 @@
 //! Finds the pairs whose other replica has failed, and continues them with the metadata's vote.
 
-use std::collections::BTreeMap;
-
 use helix_platform::entry::{Command, EntryTag};
 use helix_platform::levels::Level;
-use helix_raft::{GroupId, Role, Status, Term};
+use helix_raft::{GroupId, Term};
 use helix_wal::Payload;
 
-use crate::controller::commands::{self, METADATA_GROUP};
+use super::waits::patience_ticks;
+use crate::controller::commands;
+use crate::controller::commands::METADATA_GROUP;
 use crate::controller::pairs::{Vote, VoteRequest};
 use crate::shard::core::Shard;
 
 /// While all nodes are well, pairs are checked only this often.
 const CALM_TICKS: u64 = 40;
-/// The election timeouts for which a follower may lag that has just been sick.
-const RELAPSE_TIMEOUTS: u64 = 4;
 
 impl Shard {
     /// Finds the pairs that wait for their other replica, and wakes the task that asks for votes.
     pub(crate) fn watch_pairs(&mut self) {
         if self.is_current {
-            std::mem::take(&mut self.arbitration.damaged).into_iter().for_each(|it| self.note_damage(it));
+            self.waits.take_damaged().into_iter().for_each(|it| self.note_damage(it));
         }
         let image = self.context.image.load_full();
         let is_calm = || {
-            self.arbitration.stuck.is_empty() && !image.brokers().any(|it| self.peers.has_failed(it.replica))
+            self.waits.stuck().next().is_none()
+                && !image.brokers().any(|it| self.peers.has_failed(it.replica))
         };
-        if self.pairs.enabled.is_empty() || (!self.ticks.is_multiple_of(CALM_TICKS) && is_calm()) {
+        if self.pairs.is_empty() || (!self.ticks.is_multiple_of(CALM_TICKS) && is_calm()) {
             return;
         }
         let groups = match is_calm() {
-            true => Vec::from_iter(std::mem::take(&mut self.arbitration.unchecked)),
+            true => self.waits.take_active(),
             false => self.replicas.groups(),
         };
         self.use_votes();
-        let (mut stuck, mut is_due) = (BTreeMap::new(), false);
-        for group in groups.into_iter().filter(|it| self.pairs.enabled.contains_key(it)) {
-            let Some((patience_ticks, _)) = self.trouble(group) else { continue };
-            let since = self.arbitration.stuck.get(&group).copied().unwrap_or(self.ticks);
-            is_due |= self.ticks >= since + patience_ticks;
-            stuck.insert(group, since);
-        }
-        self.arbitration.stuck = stuck;
-        if is_due {
+        let pairs = groups.into_iter().filter(|group| self.pairs.contains(*group));
+        let waiting = Vec::from_iter(pairs.filter_map(|group| Some((group, self.trouble(group)?.0))));
+        if self.waits.set_stuck(&waiting, self.ticks) {
             self.context.votes_due.notify_one();
         }
     }
@@ -52,38 +45,21 @@ impl Shard {
     fn trouble(&self, group: GroupId) -> Option<(u64, Term)> {
         let is_able = self.raft.may_ask_arbiter(group) && self.may_shrink(group);
         let status = is_able.then(|| self.raft.status(group))??;
-        let (patience_ticks, last_term) =
-            (self.patience_ticks(group, &status)?, self.raft.term_at(group, status.last_index)?);
+        let patience_ticks = patience_ticks(self.context.me, group, &status, &self.peers, self.timing())?;
+        let last_term = self.raft.term_at(group, status.last_index)?;
         let is_admitted = self.context.image.load().arbiter().admits(group, self.context.me, last_term);
         (is_admitted && self.peers.can_continue_alone(group)).then_some((patience_ticks, last_term))
     }
 
-    fn patience_ticks(&self, group: GroupId, status: &Status) -> Option<u64> {
-        let (members, me) = (&status.membership, self.context.me);
-        let max_lag_ticks = |follower| match self.peers.is_on_probation(group, follower) {
-            true => self.max_lag_ticks().min(RELAPSE_TIMEOUTS * self.timeout_ticks()),
-            false => self.max_lag_ticks(),
-        };
-        let followers = || status.progress.iter().filter(|it| members.is_voter(it.replica));
-        let is_served = status.quorum_contact && (status.leader_ready || status.role != Role::Leader);
-        if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks(it.replica))
-            || members.all_voters().into_iter().any(|it| it != me && self.peers.holds_up_pair(group, it))
-        {
-            Some(if self.peers.yields_to_partner(group) { self.steady_ticks() } else { self.timeout_ticks() })
-        } else {
-            (!is_served || followers().any(|it| it.recovering)).then(|| self.steady_ticks())
-        }
-    }
-
     pub(super) fn vote_requests(&mut self) -> Vec<VoteRequest> {
         self.use_votes();
-        let stuck = self.arbitration.stuck.clone();
-        let request = |(group, since): (GroupId, u64)| {
-            let (_, last_term) =
-                self.trouble(group).filter(|(patience, _)| self.ticks >= since + patience)?;
-            let (topic_id, partition) = *self.pairs.enabled.get(&group)?;
-            // This replica's candidacy may hide the cause, so the pair stays due.
-            self.arbitration.stuck.insert(group, 0);
+        let stuck = Vec::from_iter(self.waits.stuck());
+        let request = |group: GroupId| {
+            let (_, last_term) = self
+                .trouble(group)
+                .filter(|(patience, _)| self.waits.is_due(group, *patience, self.ticks))?;
+            let (topic_id, partition) = self.pairs.partition_of(group)?;
+            self.waits.note_asked(group);
             let vote = Vote { term: self.raft.ask_arbiter(group)?, replica: self.context.me };
             Some(VoteRequest { topic_id, partition, vote, last_term })
         };
@@ -93,7 +69,7 @@ impl Shard {
     pub(super) fn use_votes(&mut self) {
         let image = self.context.image.load();
         // The replica may have fallen sick since it asked.
-        for &group in self.arbitration.stuck.keys().filter(|it| self.peers.can_continue_alone(**it)) {
+        for group in self.waits.stuck().filter(|it| self.peers.can_continue_alone(*it)) {
             if let Some(vote) = image.arbiter().vote_in(group).filter(|it| it.replica == self.context.me) {
                 self.raft.arbiter_voted(group, vote.term);
             }
@@ -103,7 +79,7 @@ impl Shard {
     /// This node has won the metadata in an election that may have lost votes.
     pub(crate) fn suspend_votes(&mut self) {
         let has_votes = self.context.image.load().levels().helix() >= Level::ARBITRATION;
-        self.arbitration.is_suspension_due = !has_votes;
+        self.is_suspension_due = !has_votes;
         let Some(replica) = self.replicas.get(METADATA_GROUP).filter(|_| has_votes) else { return };
         let payload = Payload::from_chunks(vec![commands::Command::SuspendVotes.encode().into()]);
         let command = Command::without_offsets(EntryTag::Extended, replica.track.next_offset(), payload);
@@ -112,9 +88,9 @@ impl Shard {
 
     /// This node leads the metadata and has applied its whole log, which may have raised the level.
     pub(crate) fn suspend_votes_if_due(&mut self) {
-        if self.arbitration.is_suspension_due {
+        if self.is_suspension_due {
             self.suspend_votes();
-            self.arbitration.is_suspension_due = false;
+            self.is_suspension_due = false;
         }
     }
 
@@ -125,15 +101,15 @@ impl Shard {
         let is_pair = group != METADATA_GROUP && self.replicas.targets(group).len() == 2;
         if self.may_shrink(group)
             || (is_pair && !self.is_current)
-            || self.may_have_gained_voters(group)
-            || self.may_have_lost_end(group)
+            || self.copies(group).may_have_gained_voters(self.is_current)
+            || self.copies(group).may_have_lost_end()
         {
             self.raft.set_damaged(group, Term(u64::MAX));
         } else {
             self.limit_damage(group);
         }
         if !self.is_current {
-            self.arbitration.damaged.insert(group);
+            self.waits.note_damaged(group);
         }
     }
 

@@ -2,16 +2,14 @@
 //! the leader makes the replica of a stopping node a learner, and promotes it after the restart.
 
 mod arbitration;
-pub(super) mod state;
-
-use std::sync::Arc;
+pub(super) mod list;
+pub(super) mod waits;
 
 use helix_raft::{GroupId, Incarnation, Membership, ReplicaId, Status};
-use state::Pairs;
 
-use super::core::Shard;
-use super::mailbox::PairMessage;
-use super::replicas::replica::Replica;
+use crate::shard::core::Shard;
+use crate::shard::mailbox::PairMessage;
+use crate::shard::replicas::replica::Replica;
 
 impl Shard {
     pub(super) fn on_pair_message(&mut self, message: PairMessage) {
@@ -25,42 +23,25 @@ impl Shard {
         }
     }
 
-    /// Updates the list of pairs from the image, at the cost of what has changed in it.
-    pub(super) fn list_pairs(&mut self) {
-        let (image, context) = (self.context.image.load_full(), &self.context);
-        if Arc::ptr_eq(&image, &self.pairs.image) {
-            return;
-        }
-        for change in image.topics_changed_since(&self.pairs.image) {
-            for partition in change.before.iter().filter(|it| it.shrinks_isr()).flat_map(|it| &it.partitions)
-            {
-                // A lone leader must learn at once that the setting is off.
-                if self.pairs.enabled.remove(&partition.group).is_some() {
-                    self.work.newly_led.insert(partition.group);
-                }
-            }
-            let Some(topic) = change.now.filter(|it| it.shrinks_isr()) else { continue };
-            self.work
-                .newly_led
-                .extend(topic.partitions.iter().map(|it| it.group).filter(|it| self.replicas.contains(*it)));
-            let all = (0..).zip(&topic.partitions).map(|(number, it)| (it.group, (topic.topic_id, number)));
-            self.pairs.enabled.extend(all.filter(|it| context.shards.shard_of(it.0) == context.number));
-        }
-        self.pairs.image = image;
+    /// Updates the list of pairs from the image.
+    pub(crate) fn list_pairs(&mut self) {
+        let is_of_shard = |group| self.context.shards.shard_of(group) == self.context.number;
+        let changed = self
+            .pairs
+            .update(self.context.image.load_full(), is_of_shard, |group| self.replicas.contains(group));
+        self.work.newly_led.extend(changed);
     }
 
     /// Whether an open replica belongs to a pair that may continue on one replica.
     pub(super) fn may_shrink(&self, group: GroupId) -> bool {
-        let Pairs { image, enabled, .. } = &self.pairs;
-        let was_pair = || image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
-        enabled.contains_key(&group)
-            && (self.replicas.targets(group).len() == 2 || was_pair())
+        self.pairs.contains(group)
+            && self.pairs.has_two_replicas(group, self.replicas.targets(group))
             && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
     }
 
     /// A lone replica that can't read its directory could never pass new records on to its partner.
     pub(super) fn may_acknowledge_alone(&self, group: GroupId) -> bool {
-        self.pairs.enabled.contains_key(&group)
+        self.pairs.contains(group)
             && !self.peers.health().unreadable_dirs.contains(&self.context.dir(group).number)
     }
 
@@ -73,16 +54,13 @@ impl Shard {
     /// since.
     pub(super) fn may_be_lone(&mut self, group: GroupId) -> bool {
         self.list_pairs();
-        let Pairs { image, enabled, .. } = &self.pairs;
-        let was_pair = image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
-        (self.replicas.targets(group).len() == 2 || was_pair)
-            && (enabled.contains_key(&group) || image.arbiter().vote_in(group).is_some())
+        self.pairs.may_have_shrunk(group, self.replicas.targets(group))
     }
 
     fn on_stopping(&mut self, disk: ReplicaId, process: Incarnation) {
         self.peer_news.note_stop(disk, process);
-        let is_led = |group: &&GroupId| self.replicas.get(**group).is_some_and(Replica::leads);
-        let led = self.pairs.enabled.keys().filter(is_led);
+        let is_led = |group: &GroupId| self.replicas.get(*group).is_some_and(Replica::leads);
+        let led = self.pairs.groups().filter(is_led);
         self.work.reconfiguring.extend(led);
     }
 
@@ -93,7 +71,7 @@ impl Shard {
         let wants_copies = self.replicas.targets(group).len() > 1;
         let is_survivor = members.voters == [me]
             && !members.is_joint()
-            && self.pairs.image.moves().of(group).is_none_or(|it| it.before.len() > 1 && wants_copies);
+            && self.pairs.replicas_before_move(group).is_none_or(|count| count > 1 && wants_copies);
         ((is_due || is_survivor) && self.may_shrink(group) && self.has_current_metadata())
             .then(|| members.shrunk_to(me))
     }
@@ -114,10 +92,9 @@ impl Shard {
                 .any(|members| partner(members, self.context.me).is_some_and(is_able))
         };
         self.pairs
-            .enabled
-            .keys()
-            .filter(|it| self.may_shrink(**it))
-            .filter_map(|it| Some((*it, self.raft.status(*it)?)))
+            .groups()
+            .filter(|it| self.may_shrink(*it))
+            .filter_map(|it| Some((it, self.raft.status(it)?)))
             .any(waits)
     }
 }

@@ -1,21 +1,17 @@
 //! Keeps the records of a replica that comes back after a forced takeover. Until they are in a file, it hears
 //! nothing from the new leader and is not released.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use helix_platform::entry::ToWal;
 use helix_platform::ids::METADATA_GROUP;
 use helix_platform::invariant::impossible;
-use helix_raft::{GroupId, Membership, TAKEOVER_TERMS, Term, is_takeover_between, planted};
+use helix_raft::{GroupId, Membership, Term, is_takeover_between, planted};
 
 use super::diverged_file::DivergedFile;
+use super::divergence::Returning;
+use super::rescue::diverged_file;
 use crate::partition::compaction::clean_section::CleanedSegmentId;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::{MoveMessage, ShardMessage};
-
-/// The pause after a file could not be written.
-const RETRY_PAUSE: Duration = Duration::from_secs(30);
+use crate::shard::mailbox::MoveMessage;
 
 impl Shard {
     /// Whether a leader of this term may change the replica's log. If not, begins to keep its records.
@@ -32,46 +28,28 @@ impl Shard {
         }
         if self.has_current_metadata() && !self.replicas.record(group).is_being_saved {
             self.replicas.record_mut(group).is_being_saved = true;
-            self.keep(group, self.diverged_file(group), MoveMessage::Kept(group, term));
+            self.rescue.keep(
+                &self.context,
+                group,
+                diverged_file(&self.context, group),
+                MoveMessage::Kept(group, term),
+            );
         }
         false
     }
 
-    /// A takeover that was not forced has every committed entry. The metadata knows only the last one.
     fn may_have_diverged(&self, group: GroupId, term: Term) -> bool {
         let Some(status) = self.raft.status(group) else {
             impossible!("Raft lacks the open group {group}");
             return false;
         };
-        let last = self.raft.term_at(group, status.last_index).unwrap_or_default();
-        let is_only_one = !is_takeover_between(Term(last.0 + TAKEOVER_TERMS), term);
-        let takeover = self.context.image.load().takeovers().of(group).filter(|it| it.term > last);
-        let is_harmless =
-            takeover.is_some_and(|it| it.replica == self.context.me || (!it.forced && is_only_one));
-        // The learner of a shrunk pair may have the last copy of earlier records.
-        let has_voted =
-            status.membership.is_voter(self.context.me) || status.membership.lone_voter().is_some();
-        // A log that has outlived its primary directory has voted under another replica id.
-        let is_adopted = status.recovering
-            && !status.membership.voters.is_empty()
-            && !status.membership.contains(self.context.me);
-        is_takeover_between(last, term) && (has_voted || is_adopted) && !is_harmless
-    }
-
-    /// Sends `done` to the shard once the file is written.
-    pub(crate) fn keep(&self, group: GroupId, file: DivergedFile, done: MoveMessage) {
-        let (file, turn) = (Arc::new(file), Arc::clone(&self.saving_turn));
-        let (env, shards) = (self.context.env.clone(), self.context.shards.clone());
-        self.context.env.spawn(async move {
-            loop {
-                let (file, turn) = (Arc::clone(&file), turn.lock().await);
-                if env.spawn_blocking(move || file.write()).await.unwrap_or(false) {
-                    return shards.send(group, ShardMessage::Move(done));
-                }
-                drop(turn);
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-        });
+        let replica = Returning {
+            me: self.context.me,
+            members: &status.membership,
+            is_recovering: status.recovering,
+            last_term: self.raft.term_at(group, status.last_index).unwrap_or_default(),
+        };
+        replica.may_have_diverged(term, self.context.image.load().takeovers().of(group))
     }
 
     pub(crate) fn on_kept(&mut self, group: GroupId, term: Term) {
@@ -97,19 +75,10 @@ impl Shard {
         let mut groups: Vec<GroupId> =
             self.replicas.groups().into_iter().filter(is_wanted).chain(unknown).collect();
         groups.sort_unstable();
-        groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.diverged_file(it)).collect()
-    }
-
-    pub(crate) fn diverged_file(&self, group: GroupId) -> DivergedFile {
-        let (context, wal) = (&self.context, self.context.dir(group).wal.clone());
-        let mut file = DivergedFile::new(
-            group,
-            wal,
-            &context.image.load(),
-            &context.config.get(),
-            Arc::clone(&context.directory),
-        );
-        file.replica.view = context.partitions.get(group);
-        file
+        groups
+            .into_iter()
+            .filter(|group| *group != METADATA_GROUP)
+            .map(|it| diverged_file(&self.context, it))
+            .collect()
     }
 }

@@ -34,8 +34,8 @@ impl Shard {
         let last_term = self.raft.term_at(group, status.last_index).unwrap_or_default();
         let vote = self.context.image.load().arbiter().vote_in(group);
         let is_admitted = vote.is_none_or(|it| it.admits(self.context.me, last_term));
-        let damage =
-            (self.may_have_only_copy(group) && self.may_have_lost_end(group)).then_some(Damage::LostEnd);
+        let damage = (self.copies(group).may_have_only_copy() && self.copies(group).may_have_lost_end())
+            .then_some(Damage::LostEnd);
         let forced = (force && leader.is_none()).then(|| self.force_election(group));
         let replica = if status.recovering { ReplicaState::Recovering } else { ReplicaState::Sound };
         Some(ReplicaStatus {
@@ -101,7 +101,7 @@ impl Shard {
                 replica,
                 standing: None,
                 forced,
-                damage: self.damage_of(group),
+                damage: self.copies(group).damage(),
             })
         };
         self.replicas.hosted().filter_map(status).collect()

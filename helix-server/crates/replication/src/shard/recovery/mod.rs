@@ -2,6 +2,8 @@
 
 mod diverged;
 pub mod diverged_file;
+mod divergence;
 mod force_election;
 mod gaps;
+pub(super) mod rescue;
 mod takeover;

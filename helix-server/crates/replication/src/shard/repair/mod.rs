@@ -5,8 +5,10 @@
 //! accepts only entries that it can prove to be the same. Entries that no node has stay damaged and are not
 //! served. The task requests them again later, because a node that has them may be down.
 
+pub(super) mod copies;
 mod damage;
 pub mod lost_entries;
+pub(super) mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,11 +1,14 @@
 //! The records of a shard's replicas, and the indexes over them.
 
+mod delete;
 pub(super) mod life_cycle;
+mod log_scan;
 mod open;
 pub(super) mod record;
 mod release;
 pub(super) mod replica;
 mod reset;
+mod restore;
 mod transitions;
 
 use std::collections::BTreeSet;
@@ -13,16 +16,16 @@ use std::collections::hash_map::Entry;
 
 use helix_platform::invariant::impossible;
 use helix_raft::{GroupId, ReplicaId};
-use life_cycle::State;
-use record::{Assignment, Contents, ReplicaRecord};
-use replica::Replica;
 use rustc_hash::FxHashMap;
 
+use self::life_cycle::State;
+use self::record::{Assignment, Contents, ReplicaRecord};
+use self::replica::Replica;
 use crate::partition::Partition;
 
 /// Methods that return a [`Replica`] return only those in service.
 #[derive(Default)]
-pub(super) struct Replicas {
+pub(crate) struct Replicas {
     records: FxHashMap<GroupId, ReplicaRecord>,
     /// The groups whose state is hosted, for lists in order.
     hosted: BTreeSet<GroupId>,

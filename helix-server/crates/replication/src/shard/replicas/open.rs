@@ -4,79 +4,30 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use helix_platform::durable::votes::StoredVote;
-use helix_platform::entry::{Command, OffsetTrack, ToRaft, ToWal};
-use helix_platform::env::{Event, relay};
+use helix_platform::entry::{OffsetTrack, ToWal};
+use helix_platform::env::Event;
 use helix_platform::invariant::impossible;
 use helix_platform::ops::reports::recovery_plan::REFUSED_DIRECTORY_ADVICE;
-use helix_platform::versioned::VersionedError;
-use helix_raft::{
-    Body, Durability, Entry, GroupId, GroupOptions, HardState, Index, Membership, ReplicaId, Term, planted,
-    term_runs,
-};
-use helix_wal::{Bounds, Offset, ReadLimit, RecoveredGroup, StoredRecord};
+use helix_raft::{GroupId, GroupOptions, HardState, Index, Membership, ReplicaId, Term, planted};
+use helix_wal::{Offset, RecoveredGroup};
 use tracing::{debug, warn};
 
+use super::life_cycle::{AtDamage, Origin, ReplicaEvent};
+use super::log_scan::{LogScan, newest_membership};
+use super::record::{Assignment, Contents, Prepared};
+use super::replica::{Machine, Replica};
+use super::restore::Restorer;
 use crate::controller::commands::METADATA_GROUP;
-use crate::controller::machine::MetadataMachine;
 use crate::log_dirs::Location;
-use crate::partition::Partition;
-use crate::partition::append::batcher::BatcherLimits;
-use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::extras::Extras;
-use crate::shard::compaction::clean_section::opened_section;
-use crate::shard::core::{Shard, ShardContext};
-use crate::shard::log::checkpoint::GroupCheckpoint;
-use crate::shard::log::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
+use crate::shard::context::ShardContext;
+use crate::shard::core::Shard;
+use crate::shard::log::entries::Unreadable;
 use crate::shard::log::flush::Unsynced;
+use crate::shard::log_dirs::choice::DirChoice;
 use crate::shard::mailbox::{Damage, WantedPartition};
-use crate::shard::moves::stage::Stage;
-use crate::shard::replicas::life_cycle::{AtDamage, Origin, ReplicaEvent};
-use crate::shard::replicas::record::{Assignment, Contents, Prepared, TopicSettings};
-use crate::shard::replicas::replica::{Machine, Replica};
-
-/// The size of the newest entries of a recovered group that are kept in memory.
-const RECOVERED_TAIL_BYTES: usize = 1 << 20;
-/// Bytes read from the WAL at a time while scanning the entries after a checkpoint.
-const SCAN_BYTES: u64 = 4 << 20;
-
-/// Where a recovered replica continues to apply entries, according to its checkpoint and the bounds of its
-/// log.
-struct Resume {
-    /// The last entry that the checkpoint includes.
-    applied: Index,
-    next_offset: Offset,
-    /// The state of the metadata in the checkpoint, if there is one.
-    state: Option<Vec<u8>>,
-    /// The configuration in the checkpoint.
-    membership: Option<Membership>,
-}
-
-/// The entries after a checkpoint.
-#[derive(Default)]
-struct AfterCheckpoint {
-    /// The first damaged entry. Entries after it were not scanned.
-    damaged: Option<Index>,
-    /// The newest entries, to be kept in memory.
-    tail: VecDeque<Entry<Command>>,
-    tail_bytes: usize,
-    /// The configurations among the entries, each with its index.
-    memberships: Vec<(Index, Membership)>,
-}
-
-impl AfterCheckpoint {
-    fn push(&mut self, entry: Entry<Command>) {
-        if let Body::Membership(membership) = &entry.body {
-            self.memberships.push((entry.index, membership.clone()));
-        }
-        self.tail_bytes += entry.len_bytes();
-        self.tail.push_back(entry);
-        while self.tail_bytes > RECOVERED_TAIL_BYTES
-            && let Some(oldest) = self.tail.pop_front()
-        {
-            self.tail_bytes -= oldest.len_bytes();
-        }
-    }
-}
+use crate::shard::moves::attempt::Attempt;
+use crate::shard::recovery::rescue::mark_suspect;
+use crate::shard::repair::rules::votes_alone;
 
 impl Shard {
     /// Opens the metadata group.
@@ -92,7 +43,7 @@ impl Shard {
     /// Opens the replica of a partition, with the data that the WAL has of it.
     pub(crate) fn create_partition(&mut self, wanted: WantedPartition) {
         let group = wanted.group;
-        let event = ReplicaEvent::Assigned(self.locate(group));
+        let event = ReplicaEvent::Assigned(DirChoice::of(&self.context, group).locate());
         if self.accepts(group, event) {
             self.replicas.assign(group, Assignment::of_partition(wanted));
             self.change_state(group, event);
@@ -102,7 +53,7 @@ impl Shard {
     /// Opens a replica whose directory is online.
     pub(super) fn open_from(&mut self, group: GroupId, origin: Origin) -> Result<(), String> {
         if group != METADATA_GROUP {
-            self.avoid_cordoned_directory(group);
+            DirChoice::of(&self.context, group).avoid_cordoned();
         }
         if origin == Origin::Release {
             self.recovered.remove(&group);
@@ -127,7 +78,8 @@ impl Shard {
             _ => self.recovered.remove(&group),
         };
         if self.context.unusable.contains(&group) {
-            if at_damage == AtDamage::Wait && group != METADATA_GROUP && self.is_only_replica(group) {
+            if at_damage == AtDamage::Wait && group != METADATA_GROUP && self.copies(group).is_only_replica()
+            {
                 return self.await_repair(group, recovered, Damage::WHOLE_LOG);
             }
             return self.reset_at_start(group);
@@ -135,13 +87,16 @@ impl Shard {
         let (mut prepared, applied) = self.restore(group, recovered.as_ref())?;
         let Prepared { options, track, .. } = &mut prepared;
         let damaged = match &recovered {
-            Some(found) => self.load_log(group, options, found.bounds, applied, track),
+            Some(found) => {
+                let log = LogScan { wal: &self.context.dir(group).wal, group, me: self.context.me };
+                log.load(options, found.bounds, applied, track)
+            }
             None => Ok(None),
         };
-        let members = newest_membership(options);
-        let is_sole_voter = members.is_sole_voter(self.context.me) && members.lone_voter().is_none();
+        let is_sole_voter = votes_alone(newest_membership(options), self.context.me);
         self.replicas.record_mut(group).is_sole_voter = is_sole_voter;
-        let may_be_lost = recovered.is_none() && self.may_have_lost_log(group, prepared.options.hard_state);
+        let may_be_lost =
+            recovered.is_none() && self.copies(group).may_have_lost_log(prepared.options.hard_state);
         match damaged {
             Ok(None) if may_be_lost => self.open_without_log(group, prepared),
             Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
@@ -197,12 +152,9 @@ impl Shard {
         recovered: Option<&RecoveredGroup>,
     ) -> Result<(Prepared, Index), String> {
         let assignment = &self.replicas.record(group).assignment;
-        let (resume, machine) = match &assignment.topic {
-            Some(topic) => self.restore_partition(group, topic, recovered)?,
-            None => self.restore_metadata(recovered)?,
-        };
+        let (resume, machine) = Restorer::new(&self.context, &self.replicas, group).restore(recovered)?;
         let membership = resume.membership.unwrap_or_else(|| assignment.initial_membership(self.context.me));
-        let mut options = GroupOptions::new(membership, self.required_of(group));
+        let mut options = GroupOptions::new(membership, self.context.required_of(group));
         options.hard_state = self.hard_state(group)?;
         options.recovering = self.is_recovering(group) && !planted("recovering-votes");
         if options.recovering {
@@ -212,36 +164,12 @@ impl Shard {
         Ok((Prepared { options, track, machine }, resume.applied))
     }
 
-    fn restore_metadata(&self, recovered: Option<&RecoveredGroup>) -> Result<(Resume, Machine), String> {
-        let resume = resume_metadata(recovered)?;
-        let mut machine = self.empty_metadata();
-        if let Some(state) = &resume.state {
-            machine.restore(resume.applied, state).map_err(|error| error.to_string())?;
-        }
-        let machine = Machine::metadata(machine, resume.applied);
-        Ok((resume, machine))
-    }
-
-    fn restore_partition(
-        &self,
-        group: GroupId,
-        topic: &TopicSettings,
-        recovered: Option<&RecoveredGroup>,
-    ) -> Result<(Resume, Machine), String> {
-        let (resume, checkpoint, extras) = resume_partition(recovered, self.context.env.stamp_ms())?;
-        let section = recovered.map(|recovered| opened_section(recovered, &checkpoint));
-        let partition = self.partition_from(group, topic, checkpoint);
-        partition.view().set_clean_section(section.unwrap_or_default());
-        extras.publish(partition.view());
-        Ok((resume, Machine::Partition(Box::new(partition))))
-    }
-
     /// Opens a replica whose log ends before a damaged entry that no other replica has.
     fn truncate(&mut self, group: GroupId, mut prepared: Prepared, damaged: Index) -> Result<(), String> {
         let options = &mut prepared.options;
         let may_be_last = newest_membership(options).lone_voter() == Some(self.context.me)
             || self.may_be_lone(group)
-            || (self.lacks_leader(group) && !planted("leaderless-cut-erases"));
+            || (self.copies(group).lacks_leader(&self.peers) && !planted("leaderless-cut-erases"));
         let is_marked = options.recovering && self.context.damaged.contains(group);
         if is_marked && !may_be_last {
             return self.prepare(group, prepared, ReplicaEvent::Loaded);
@@ -251,7 +179,7 @@ impl Shard {
         warn!(%group, %damaged, "no other replica has the damaged entry: truncating the local log before it and marking this replica as recovering");
         options.recovering = true;
         self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
-        self.give_up(group, Some(damaged.prev()), may_be_last);
+        self.rescue.give_up(&self.context, group, Some(damaged.prev()), may_be_last);
         Ok(())
     }
 
@@ -260,92 +188,23 @@ impl Shard {
         warn!(%group, "this replica has voted, but has no log, and the write-ahead log is corrupt: marking it as recovering");
         prepared.options.recovering = true;
         self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
-        self.mark_suspect(group);
+        mark_suspect(&self.context, group);
         Ok(())
     }
 
     /// Opens a replica without entries and members. Its leader sends both.
     pub(super) fn open_empty(&mut self, group: GroupId, is_recovering: bool) -> Result<(), String> {
-        let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
+        let mut options = GroupOptions::new(Membership::default(), self.context.required_of(group));
         options.hard_state = self.hard_state(group)?;
         options.recovering = is_recovering;
         let track = OffsetTrack::new(Index::ZERO, Offset(0));
-        let machine = self.empty_machine(group);
+        let machine = Restorer::new(&self.context, &self.replicas, group).empty();
         self.prepare(group, Prepared { options, track, machine }, ReplicaEvent::Loaded)
     }
 
     fn prepare(&mut self, group: GroupId, prepared: Prepared, event: ReplicaEvent) -> Result<(), String> {
         self.replicas.record_mut(group).contents = Contents::Prepared(Box::new(prepared));
         self.try_change_state(group, event)
-    }
-
-    /// The durability that entries of a group need, before its topic's configuration is applied.
-    pub(super) fn required_of(&self, group: GroupId) -> Durability {
-        if group == METADATA_GROUP { Durability::Synced } else { self.context.required }
-    }
-
-    /// The state of a group before its first entry.
-    pub(super) fn empty_machine(&self, group: GroupId) -> Machine {
-        match &self.replicas.record(group).assignment.topic {
-            Some(topic) => {
-                let partition = self.partition_from(group, topic, PartitionCheckpoint::default());
-                Machine::Partition(Box::new(partition))
-            }
-            None => Machine::metadata(self.empty_metadata(), Index::ZERO),
-        }
-    }
-
-    fn empty_metadata(&self) -> MetadataMachine {
-        let levels = self.context.config.started().levels.clone();
-        MetadataMachine::new(Arc::clone(&self.context.image), self.context.applied.clone(), levels)
-    }
-
-    fn partition_from(
-        &self,
-        group: GroupId,
-        topic: &TopicSettings,
-        checkpoint: PartitionCheckpoint,
-    ) -> Partition {
-        let broker = self.context.config.get();
-        let limits = BatcherLimits {
-            linger: broker.batch_linger(),
-            max_bytes: broker.batch_max_bytes,
-            max_requests: broker.batch_max_requests,
-        };
-        Partition::new(group, Arc::clone(&topic.config), limits, checkpoint).with_numbering(topic.numbering)
-    }
-
-    /// Sets the options that describe a group's log in the WAL. Returns the first damaged entry after the
-    /// checkpoint, if there is one. The log then ends before it: entries after it cannot be applied, and the
-    /// leader sends them again.
-    fn load_log(
-        &self,
-        group: GroupId,
-        options: &mut GroupOptions<Command>,
-        bounds: Bounds,
-        applied: Index,
-        track: &mut OffsetTrack,
-    ) -> Result<Option<Index>, Unreadable> {
-        options.start_index = bounds.start_index.to_raft();
-        options.start_term = bounds.start_term.to_raft();
-        options.last_index = bounds.last_index.to_raft();
-        options.last_term = bounds.last_term.to_raft();
-        options.committed =
-            if planted("applied-twice") { Index(applied.0.saturating_sub(1)) } else { applied };
-        let after = self.scan(group, applied, options.last_index, track)?;
-        options.memberships = after.memberships;
-        options.tail = after.tail.into();
-        let sole = newest_membership(options).is_sole_voter(self.context.me);
-        if let Some(damaged) = after.damaged {
-            options.last_index = damaged.prev();
-            options.last_term = match options.tail.last() {
-                Some(last) => last.term,
-                None => self.term_at(group, options.last_index)?,
-            };
-        }
-        let last_on_disk = options.tail.first().map_or(options.last_index, |first| first.index.prev());
-        options.terms = self.terms(group, options.start_index.next(), last_on_disk, sole)?;
-        Ok(after.damaged)
     }
 
     /// A replica's current term and vote.
@@ -386,9 +245,7 @@ impl Shard {
             min_durability: self.context.required,
             unsynced: Unsynced::default(),
             stalled: None,
-            stage: Stage::Queued,
-            aimed_after: Index::ZERO,
-            confirmed_in: Term::ZERO,
+            attempt: Attempt::NEW,
             kept_for: Term::ZERO,
             throttled: BTreeSet::new(),
         };
@@ -412,81 +269,10 @@ impl Shard {
         self.assume_founders(group);
         self.apply_durability(group);
         self.follow_takeover(group);
-        self.check_clean_section(group);
+        self.transfer_needs().check_clean_section(group);
         debug!(%group, %applied, "replica opened");
         Ok(())
     }
-
-    /// Scans the entries after the checkpoint, up to the first damaged one.
-    fn scan(
-        &self,
-        group: GroupId,
-        applied: Index,
-        last: Index,
-        track: &mut OffsetTrack,
-    ) -> Result<AfterCheckpoint, Unreadable> {
-        relay::release();
-        let mut after = AfterCheckpoint::default();
-        let mut from = applied.next();
-        while from <= last {
-            let limit = ReadLimit { max_bytes: SCAN_BYTES, max_records: MAX_RECORDS_PER_READ };
-            let entries = match read_entries(&self.context.dir(group).wal, group, from, last, limit) {
-                Ok(entries) => entries,
-                Err(Unreadable::Damaged(index)) => {
-                    after.damaged = Some(index);
-                    break;
-                }
-                Err(other) => return Err(other),
-            };
-            for entry in entries {
-                track.append(&entry).map_err(|error| Unreadable::Other(error.to_string()))?;
-                from = entry.index.next();
-                after.push(entry);
-            }
-        }
-        Ok(after)
-    }
-
-    fn term_at(&self, group: GroupId, index: Index) -> Result<Term, Unreadable> {
-        let found = self.context.dir(group).wal.term_at(group.to_wal(), index.to_wal());
-        match found.map_err(|error| Unreadable::from_read(&error, index))? {
-            Some(term) => Ok(Term(term.0)),
-            None => Err(Unreadable::Other(format!("entry {index} is missing in the WAL"))),
-        }
-    }
-
-    /// The terms of the entries that are not in memory. If damage hides the term of an entry, a `sole` voter,
-    /// which has no other replica to compare with, uses the term of the next entry.
-    fn terms(
-        &self,
-        group: GroupId,
-        first: Index,
-        last: Index,
-        sole: bool,
-    ) -> Result<Vec<(Index, Term)>, Unreadable> {
-        if first > last {
-            return Ok(Vec::new());
-        }
-        let term_at = |index: Index| {
-            let mut term = self.term_at(group, index);
-            let mut next = index.next();
-            while sole && next <= last && matches!(term, Err(Unreadable::Damaged(_))) {
-                term = self.term_at(group, next);
-                next = next.next();
-            }
-            term
-        };
-        // Terms never decrease along a log, so equal terms at both ends mean a single run.
-        let (lowest, highest) = (term_at(first)?, term_at(last)?);
-        if lowest == highest {
-            return Ok(vec![(first, lowest)]);
-        }
-        term_runs(first, last, term_at)
-    }
-}
-
-fn newest_membership(options: &GroupOptions<Command>) -> &Membership {
-    options.memberships.last().map_or(&options.membership, |(_, members)| members)
 }
 
 fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, String> {
@@ -499,67 +285,4 @@ fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, Str
              under its replica id; give the node a new data directory. {REFUSED_DIRECTORY_ADVICE}"
         )),
     }
-}
-
-/// The newest checkpoint of a group in the WAL.
-fn newest_checkpoint(recovered: &RecoveredGroup) -> Result<Option<(Index, GroupCheckpoint)>, String> {
-    let decode = |stored: &StoredRecord| {
-        let checkpoint = GroupCheckpoint::decode(&stored.record.payload.to_bytes())?;
-        Ok((stored.record.index.to_raft(), checkpoint))
-    };
-    recovered.checkpoint.as_ref().map(decode).transpose().map_err(|damage: VersionedError| damage.to_string())
-}
-
-fn resume_metadata(recovered: Option<&RecoveredGroup>) -> Result<Resume, String> {
-    let next_offset = Offset(0);
-    let without_checkpoint = |applied| Resume { applied, next_offset, state: None, membership: None };
-    let Some(recovered) = recovered else { return Ok(without_checkpoint(Index::ZERO)) };
-    Ok(match newest_checkpoint(recovered)? {
-        None => without_checkpoint(recovered.bounds.start_index.to_raft()),
-        Some((applied, GroupCheckpoint { membership, state })) => {
-            Resume { applied, next_offset, state: Some(state), membership: Some(membership) }
-        }
-    })
-}
-
-/// The state of a partition before the first entry of its log.
-fn initial_checkpoint(bounds: &Bounds) -> PartitionCheckpoint {
-    let next_offset = bounds.start_offset.0 as i64;
-    PartitionCheckpoint {
-        applied: bounds.start_index.to_raft(),
-        next_offset,
-        ..PartitionCheckpoint::default()
-    }
-}
-
-fn resume_partition(
-    recovered: Option<&RecoveredGroup>,
-    now_ms: i64,
-) -> Result<(Resume, PartitionCheckpoint, Extras), String> {
-    let Some(recovered) = recovered else {
-        let next_offset = Offset(0);
-        let resume = Resume { applied: Index::ZERO, next_offset, state: None, membership: None };
-        return Ok((resume, PartitionCheckpoint::default(), Extras::default()));
-    };
-    let (checkpoint, extras, membership) = match newest_checkpoint(recovered)? {
-        Some((index, GroupCheckpoint { membership, state })) => {
-            let (checkpoint, extras) =
-                PartitionCheckpoint::decode_state(&state, now_ms).map_err(|error| error.to_string())?;
-            if checkpoint.applied != index {
-                return Err(format!(
-                    "the checkpoint record at {index} holds the state as of {}",
-                    checkpoint.applied
-                ));
-            }
-            (checkpoint, extras, Some(membership))
-        }
-        None => (initial_checkpoint(&recovered.bounds), Extras::default(), None),
-    };
-    let resume = Resume {
-        applied: checkpoint.applied,
-        next_offset: Offset(checkpoint.next_offset as u64),
-        state: None,
-        membership,
-    };
-    Ok((resume, checkpoint, extras))
 }

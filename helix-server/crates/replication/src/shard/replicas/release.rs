@@ -5,11 +5,9 @@
 
 use helix_platform::env::Event;
 use helix_raft::{GroupId, HardState, Position, planted};
-use helix_wal::SpaceClass;
 
+use super::life_cycle::ReplicaEvent;
 use crate::shard::core::Shard;
-use crate::shard::moves::members::ENTRY_BYTES;
-use crate::shard::replicas::life_cycle::ReplicaEvent;
 
 impl Shard {
     /// Releases the replicas that their floors have made needless, and returns their groups.
@@ -19,9 +17,7 @@ impl Shard {
         let mut released = Vec::new();
         for &(group, floor) in floors {
             let may_release = self.raft.may_release(group, floor) && self.may_overwrite(group, floor.term);
-            if may_release
-                && self.context.dir(group).wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
-            {
+            if may_release && self.context.has_space_for_members(group) {
                 self.guarded(group, |shard| _ = shard.change_state(group, ReplicaEvent::MovedAway));
                 released.push(group);
             }

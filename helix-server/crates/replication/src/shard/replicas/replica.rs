@@ -15,7 +15,7 @@ use crate::partition::Partition;
 use crate::partition::compaction::clean_section::CleanSection;
 use crate::partition::extras::Extras;
 use crate::shard::log::flush::Unsynced;
-use crate::shard::moves::stage::Stage;
+use crate::shard::moves::attempt::Attempt;
 
 /// A group's open replica. Its assignment, term and vote are in its record.
 #[derive(Debug)]
@@ -52,11 +52,7 @@ pub(crate) struct Replica {
     /// Committed entries that cannot be applied until they are repaired.
     pub(crate) stalled: Option<CommittedRange>,
     /// As leader: how far the group is on its way to the members that the metadata assigns.
-    pub(crate) stage: Stage,
-    /// The end of the log when the replica got its current target replicas, or began to lead.
-    pub(crate) aimed_after: Index,
-    /// The last term of this replica's leadership in which the node's image has been current.
-    pub(crate) confirmed_in: Term,
+    pub(crate) attempt: Attempt,
     /// Takeovers up to this term take no records from this replica that are not in a file.
     pub(crate) kept_for: Term,
     /// As leader: the learners for which entries are being read, or wait for the throttle.
@@ -87,19 +83,6 @@ pub(crate) struct PendingCommand {
     /// The address that the command registers.
     pub(crate) address: Option<HostPort>,
     pub(crate) reply: oneshot::Sender<Proposed>,
-}
-
-/// Whether this node may acknowledge unsynced data. The node's state file must say so first: after a crash of
-/// the machine, the logs of a node that always syncs are assumed to be complete.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Relaxation {
-    /// No topic has needed unsynced acknowledgements yet.
-    #[default]
-    NotRequested,
-    /// The state file is being written.
-    Requested,
-    /// The state file allows unsynced acknowledgements.
-    Recorded,
 }
 
 impl Replica {
@@ -152,7 +135,7 @@ impl Machine {
         match self {
             Self::Partition(partition) => {
                 let leader_epoch = partition.numbering().epoch_of(term);
-                let checkpoint = partition.checkpoint().as_of(index, leader_epoch, next_offset.0 as i64);
+                let checkpoint = partition.checkpoint().back_to(index, leader_epoch, next_offset.0 as i64);
                 Some(
                     Extras::of(partition.view())
                         .up_to(index, checkpoint.next_offset)

@@ -15,12 +15,15 @@ use helix_raft::{GroupId, Index, Membership, Position, Term};
 use helix_wal::Offset;
 use tracing::{error, warn};
 
+use super::life_cycle::{AfterReset, ReplicaEvent};
+use super::restore::Restorer;
 use crate::partition::compaction::clean_section::CleanSection;
-use crate::shard::core::{Shard, ShardContext};
+use crate::shard::context::ShardContext;
+use crate::shard::core::Shard;
 use crate::shard::log::checkpoint::GroupCheckpoint;
 use crate::shard::log::entries::snapshot_record;
 use crate::shard::mailbox::{MoveMessage, ShardMessage};
-use crate::shard::replicas::life_cycle::{AfterReset, ReplicaEvent};
+use crate::shard::recovery::rescue::{diverged_file, mark_suspect};
 
 impl Shard {
     /// The entry committed here at `position` is not in the leader's log.
@@ -31,14 +34,14 @@ impl Shard {
         );
         // The leader may not know of the loss, as after a start with an older copy of a disk.
         self.context.metrics.unclean_recovery();
-        let file = (group != METADATA_GROUP).then(|| self.diverged_file(group));
+        let file = (group != METADATA_GROUP).then(|| diverged_file(&self.context, group));
         if !self.change_state(group, ReplicaEvent::Diverged) {
             return;
         }
         self.context.metrics.replica_reset();
         match file {
-            Some(file) => self.keep(group, file, MoveMessage::KeptBeforeReset(group)),
-            None => self.mark_suspect(group),
+            Some(file) => self.rescue.keep(&self.context, group, file, MoveMessage::KeptBeforeReset(group)),
+            None => mark_suspect(&self.context, group),
         }
     }
 
@@ -47,36 +50,16 @@ impl Shard {
     /// # Errors
     /// If this is the only replica of the metadata, or its vote is lost too.
     pub(super) fn reset_at_start(&mut self, group: GroupId) -> Result<(), String> {
-        if group == METADATA_GROUP && self.is_only_replica(group) {
+        if group == METADATA_GROUP && self.copies(group).is_only_replica() {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
-        let may_be_lone = self.may_be_lone(group) || self.may_have_only_copy(group);
+        let may_be_lone = self.may_be_lone(group) || self.copies(group).may_have_only_copy();
         self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
         self.try_change_state(group, ReplicaEvent::LogUnusable)?;
         self.context.metrics.replica_reset();
-        self.give_up(group, None, may_be_lone);
+        self.rescue.give_up(&self.context, group, None, may_be_lone);
         Ok(())
-    }
-
-    /// Prepares to drop a damaged log, or its part `after` an entry. What may be the only copy goes to a file.
-    pub(crate) fn give_up(&self, group: GroupId, after: Option<Index>, may_be_lone: bool) {
-        if !may_be_lone {
-            return self.mark_suspect(group);
-        }
-        let mut file = self.diverged_file(group);
-        file.replica.after = after.map(|it| helix_wal::LogIndex(it.0));
-        self.keep(group, file, MoveMessage::KeptBeforeReset(group));
-    }
-
-    /// Records in the node's state file that the log of a group is suspect. `on_marked_recovering` continues
-    /// once that is durable.
-    pub(crate) fn mark_suspect(&self, group: GroupId) {
-        let shards = self.context.shards.clone();
-        let recorded = Box::new(move || shards.send(group, ShardMessage::MarkedRecovering { group }));
-        if self.context.findings.send(SuspectLogUpdate::Suspect { group, recorded }).is_err() {
-            warn!(%group, "the node is stopping; the replica opens at its next start");
-        }
     }
 
     /// The state file records the replica as recovering, so its log may now be truncated or deleted.
@@ -94,8 +77,8 @@ impl Shard {
             return impossible!("group {group} is reset without its term and vote");
         };
         // The configuration is empty, so that the leader has to send it, also after a restart.
-        let checkpoint =
-            GroupCheckpoint { membership: Membership::default(), state: self.empty_machine(group).state() };
+        let state = Restorer::new(&self.context, &self.replicas, group).empty().state();
+        let checkpoint = GroupCheckpoint { membership: Membership::default(), state };
         let snapshot = checkpoint.into_snapshot(Index::ZERO, Term::ZERO, Offset(0));
         let votes = Arc::clone(&self.context.votes);
         let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
@@ -121,8 +104,8 @@ impl Shard {
         self.context.env.show(group, &Event::LogDiscarded);
         self.context.unusable.remove(&group);
         self.recovered.remove(&group);
-        let obsolete = self.name_segments(group, &CleanSection::default());
-        self.delete_obsolete(group, &obsolete);
+        let obsolete = self.named_segments.name(group, &CleanSection::default());
+        self.named_segments.delete(&self.context, group, &obsolete);
         // No group counts on a released log, whatever it has lost.
         if after != AfterReset::Recover
             && self.context.findings.send(SuspectLogUpdate::Verified(group)).is_err()

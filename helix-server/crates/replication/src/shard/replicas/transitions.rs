@@ -1,10 +1,12 @@
-//! Takes replicas from one state to the next, as `life_cycle.rs` decides, and starts the effects.
+//! Takes replicas from one state to the next, as `shard/replicas/life_cycle/mod.rs` decides, and starts the effects.
 
 use helix_raft::{GroupId, Role, RoleChange};
 
-use super::life_cycle::{self, AfterReset, Effect, ReplicaEvent, State};
+use super::life_cycle;
+use super::life_cycle::{AfterReset, Effect, ReplicaEvent, State};
 use super::record::ReplicaRecord;
 use crate::shard::core::Shard;
+use crate::shard::log_dirs::choice::DirChoice;
 
 impl Shard {
     /// Whether an event would concern a replica in its present state.
@@ -45,18 +47,18 @@ impl Shard {
     fn carry_out(&mut self, group: GroupId, effect: Effect) -> Result<(), String> {
         match effect {
             Effect::Wait => {}
-            Effect::ChooseDirectory => self.choose_directory(group),
-            Effect::ChooseRefill => self.refill(group, self.best_directory(group).number),
+            Effect::ChooseDirectory => DirChoice::of(&self.context, group).assign_first(),
+            Effect::ChooseRefill => self.refill(group, DirChoice::of(&self.context, group).best().number),
             Effect::Open(origin) => self.open_from(group, origin)?,
             Effect::Reload(at_damage) => self.load(group, at_damage)?,
             Effect::RequestRepair(index) => self.request_repair(group, index),
             Effect::Serve => self.serve(group)?,
             Effect::StoreVote => self.store_vote(group),
-            Effect::GiveUp => self.give_up(group, None, true),
+            Effect::GiveUp => self.rescue.give_up(&self.context, group, None, true),
             Effect::DeleteLog => self.delete_log(group),
             Effect::Release => self.begin_release(group),
             Effect::Refill(dir) => self.begin_refill(group, dir)?,
-            Effect::RecordRefill => self.record_refill(group),
+            Effect::RecordRefill => DirChoice::of(&self.context, group).record_refill(),
             Effect::EndRefill => {
                 self.context.damaged.mark([group]);
                 self.end_reset(group, AfterReset::Recover)?;
@@ -83,8 +85,9 @@ impl Shard {
                 self.context.metrics.leadership_lost();
             }
         }
-        self.without_tail.insert(group);
+        self.tails.close(group);
         self.work.forget(group);
-        self.arbitration.forget(group);
+        self.refills.forget(group);
+        self.waits.forget(group);
     }
 }

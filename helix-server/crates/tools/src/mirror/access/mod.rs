@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use helix_platform::security::acl::Acl;
 use helix_platform::security::login::scram::ScramCredential;
-use quotas::Quota;
 use serde::{Deserialize, Serialize};
-use users::Users;
 
+use self::quotas::Quota;
+use self::users::Users;
 use super::site::Site;
 
 #[derive(Default, Serialize, Deserialize)]

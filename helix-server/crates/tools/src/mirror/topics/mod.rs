@@ -26,11 +26,11 @@ use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use listing::{Listed, Listing};
-use pins::Pins;
-use settings::{COPIED, Rules, Values};
 use uuid::Uuid;
 
+use self::listing::{Listed, Listing};
+use self::pins::Pins;
+use self::settings::{COPIED, Rules, Values};
 use super::link::Side;
 use super::shared::{Shared, now_ms};
 use super::site::{Site, Sites};

@@ -6,5 +6,5 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use decode::{Guarded, decode_body, take_header};
-pub use table::RESPONSE_CHECKS;
+pub use self::decode::{Guarded, decode_body, take_header};
+pub use self::table::RESPONSE_CHECKS;

@@ -8,7 +8,7 @@ use super::*;
 
 #[path = "../../../../../../tests/support/provider.rs"]
 mod provider;
-use provider::Provider;
+use self::provider::Provider;
 
 const NOW_S: u64 = 1_000_000;
 

@@ -4,6 +4,8 @@
 //! Mailboxes do not limit the number of messages, because byte budgets bound what can accumulate in them:
 //! produce requests and peer messages hold permits until they have been processed.
 
+pub(super) mod channel;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -21,7 +23,7 @@ use helix_wal::{Offset, RecoveredGroup};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::channel::{Nap, Receiver, Sender, channel};
+use self::channel::{Nap, Receiver, Sender, channel};
 use super::log::entries::Unreadable;
 use super::log::wal_writes::Positions;
 use super::recovery::diverged_file::DivergedFile;

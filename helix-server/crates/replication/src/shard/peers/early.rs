@@ -16,7 +16,7 @@ const MAX_MESSAGES: usize = 50_000;
 
 /// The kept messages, by group.
 #[derive(Debug, Default)]
-pub(super) struct EarlyMessages {
+pub(crate) struct EarlyMessages {
     groups: BTreeMap<GroupId, Early>,
     count: usize,
 }
@@ -30,7 +30,7 @@ struct Early {
 
 impl EarlyMessages {
     /// Keeps a message if it belongs to an election or directly follows one, and there is room.
-    pub(super) fn keep(&mut self, now_tick: u64, message: Message<Command>) {
+    pub(crate) fn keep(&mut self, now_tick: u64, message: Message<Command>) {
         if self.count < MAX_MESSAGES && is_election_message(&message.body) {
             let new = || Early { since_tick: now_tick, messages: Vec::new() };
             self.groups.entry(message.group).or_insert_with(new).messages.push(message);
@@ -39,14 +39,14 @@ impl EarlyMessages {
     }
 
     /// Returns the messages for a replica that has just been created.
-    pub(super) fn take(&mut self, group: GroupId) -> Vec<Message<Command>> {
+    pub(crate) fn take(&mut self, group: GroupId) -> Vec<Message<Command>> {
         let messages = self.groups.remove(&group).map(|early| early.messages).unwrap_or_default();
         self.count -= messages.len();
         messages
     }
 
     /// Drops messages that are too old.
-    pub(super) fn expire(&mut self, now_tick: u64) {
+    pub(crate) fn expire(&mut self, now_tick: u64) {
         self.groups.retain(|_, early| {
             let keep = now_tick - early.since_tick < MAX_AGE_TICKS;
             self.count -= if keep { 0 } else { early.messages.len() };

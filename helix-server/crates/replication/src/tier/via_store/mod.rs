@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use helix_platform::budget::Budget;
 use helix_platform::ids::NodeId;
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_raft::{GroupId, ReplicaId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

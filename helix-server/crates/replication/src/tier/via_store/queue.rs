@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use helix_kafka::batch::reference::{ObjectId, Replicas};
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_raft::{GroupId, ReplicaId, planted};
 use tokio::time::Instant;
 

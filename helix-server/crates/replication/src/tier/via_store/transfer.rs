@@ -7,7 +7,7 @@ use bytes::Bytes;
 use helix_kafka::batch::reference::{ObjectId, Reference};
 use helix_platform::budget::Permit;
 use helix_platform::ids::ClusterId;
-use helix_platform::ops::metrics::shared_objects::Bypass;
+use helix_platform::ops::metrics::via_store::Bypass;
 use helix_platform::store::StoreError;
 use helix_raft::planted;
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, mpsc};
 
 #[derive(Debug)]
-pub(super) struct Sender<T> {
+pub(crate) struct Sender<T> {
     queue: mpsc::UnboundedSender<T>,
     arrived: Arc<Notify>,
 }
@@ -18,7 +18,7 @@ pub struct Receiver<T> {
 
 /// Lasts until the receiver next takes messages. The first message sent with it doesn't wake the receiver.
 #[derive(Clone, Default)]
-pub(super) struct Nap(Arc<AtomicBool>);
+pub(crate) struct Nap(Arc<AtomicBool>);
 
 impl Nap {
     /// Returns whether it had ended. The second caller sees what the first one has done.
@@ -27,14 +27,14 @@ impl Nap {
     }
 }
 
-pub(super) fn channel<T>() -> (Sender<T>, Receiver<T>) {
+pub(crate) fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let ((sender, queue), arrived) = (mpsc::unbounded_channel(), Arc::default());
     (Sender { queue: sender, arrived: Arc::clone(&arrived) }, Receiver { queue, arrived })
 }
 
 impl<T> Sender<T> {
     /// False if the receiver is gone.
-    pub(super) fn send(&self, message: T, nap: Option<&Nap>) -> bool {
+    pub(crate) fn send(&self, message: T, nap: Option<&Nap>) -> bool {
         let is_sent = self.queue.send(message).is_ok();
         if nap.is_none_or(Nap::end) {
             self.arrived.notify_one();
@@ -44,18 +44,18 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.queue.len()
     }
 
-    pub(super) async fn arrival(&self) {
+    pub(crate) async fn arrival(&self) {
         tokio::task::coop::consume_budget().await;
         while self.queue.is_empty() {
             self.arrived.notified().await;
         }
     }
 
-    pub(super) fn take(&mut self, nap: Option<Nap>, messages: &mut Vec<T>, max_count: usize) {
+    pub(crate) fn take(&mut self, nap: Option<Nap>, messages: &mut Vec<T>, max_count: usize) {
         if let Some(nap) = nap {
             nap.end();
         }
