@@ -5,8 +5,15 @@ use std::process::Command;
 /// Names the commit of sources without their repository.
 const VARIABLE: &str = "SOURCE_COMMIT";
 /// A commit that changes none of these causes no new build.
-const SOURCES: [&str; 6] =
-    ["src", "Cargo.toml", "../helix-raft/src", "../helix-wal/src", "../Cargo.toml", "../Cargo.lock"];
+const SOURCES: [&str; 7] = [
+    "src",
+    "crates",
+    "Cargo.toml",
+    "../helix-raft/src",
+    "../helix-wal/src",
+    "../Cargo.toml",
+    "../Cargo.lock",
+];
 
 fn main() {
     println!("cargo::rerun-if-env-changed={VARIABLE}");

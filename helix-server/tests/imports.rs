@@ -33,6 +33,14 @@ const LAYERS: &[(&str, Layers)] = &[
         "helix-server/crates/platform",
         &[&["store"], &["ops", "env", "durable"], &["config", "security"], SHARED_TYPES],
     ),
+    (
+        "helix-server/crates/kafka",
+        &[
+            &["wire"],
+            &["batch"],
+            &["coordinator_hash", "partitioner", "pattern", "pieces", "schema_framing", "varint"],
+        ],
+    ),
 ];
 
 const SHARED_TYPES: &[&str] = &[
@@ -63,7 +71,6 @@ const CRATES_WITHOUT_LAYERS: &[&str] = &[
     "helix-wal",
     "helix-workload",
     "helix-server/crates/console",
-    "helix-server/crates/kafka",
     "helix-server/crates/schemas",
 ];
 
