@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use helix_platform::ops::logging::levels::filter_of;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
@@ -23,7 +24,7 @@ impl FormatTime for SimulatedTime {
 pub(crate) fn replay(seed: u64, steps: u64) -> Outcome {
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
     tracing_subscriber::fmt()
-        .with_env_filter(tracing_subscriber::EnvFilter::new(filter))
+        .with_env_filter(filter_of(&filter))
         .with_writer(std::io::stderr)
         .with_ansi(false)
         .with_timer(SimulatedTime)

@@ -37,6 +37,7 @@ mod via_store;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_platform::ops::logging::levels::filter_of;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse, FetchResponse};
 
@@ -53,7 +54,7 @@ const SETTLED: Duration = Duration::from_secs(1);
 
 pub(crate) fn block_on<T>(script: impl Future<Output = T>) -> T {
     // `RUST_LOG=info` shows what the nodes do.
-    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
+    if let Ok(filter) = std::env::var("RUST_LOG").map(|text| filter_of(&text)) {
         let _is_first = tracing_subscriber::fmt().with_env_filter(filter).without_time().try_init();
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();

@@ -42,10 +42,12 @@ pub(crate) fn targets_of(logger: &str) -> Vec<String> {
     if logger == SERVER {
         return SERVER_CRATES.iter().map(ToString::to_string).collect();
     }
-    MODULES
-        .iter()
-        .filter_map(|(module, target)| Some(format!("{target}{}", below(logger, module)?)))
-        .collect()
+    // As in any filter, a name also covers those that merely begin with it.
+    let target_of = |(module, target): &(&str, &str)| match below(logger, module) {
+        Some(rest) => Some(format!("{target}{rest}")),
+        None => (logger.len() > SERVER.len() && module.starts_with(logger)).then(|| (*target).to_owned()),
+    };
+    MODULES.iter().filter_map(target_of).collect()
 }
 
 /// The loggers that a name in a filter stands for. It may be a target that was copied from the log, or a crate.
@@ -78,6 +80,7 @@ mod tests {
             assert_eq!(loggers_of(target), [logger]);
         }
         assert_eq!(loggers_of("helix_api"), ["helix_server::api", "helix_server::net"]);
+        assert_eq!(targets_of("helix_server::coord"), ["helix_broker::coordinator"]);
         for unchanged in ["helix_server::node", "helix_server::network", "helix_wal", "helix"] {
             assert!(targets_of(unchanged).is_empty());
             assert_eq!(loggers_of(unchanged), [unchanged]);

@@ -35,6 +35,11 @@ pub(super) fn start(text: &str) -> reload::Layer<EnvFilter, Registry> {
     layer
 }
 
+/// The filter for a text such as `info,helix_server::shard=debug`, whichever crates have its modules.
+pub fn filter_of(text: &str) -> EnvFilter {
+    Levels::parse(text).filter()
+}
+
 /// The level of each module, and of `root`.
 pub fn all() -> BTreeMap<String, LevelFilter> {
     IN_FORCE.lock().levels.all()
@@ -87,11 +92,18 @@ impl Levels {
     }
 
     fn filter(&self) -> EnvFilter {
+        let of_modules = self.of_modules.iter().map(|(logger, level)| (logger.as_str(), format!("={level}")));
+        let of_spans = self
+            .of_spans
+            .iter()
+            .filter_map(|part| part.split_once('['))
+            .map(|(logger, rest)| (logger, format!("[{rest}")));
+        let mut text = self.to_string();
         // Of two parts with the same target the later one counts, and a logger sorts after those above it.
-        let targets = self.of_modules.iter().flat_map(|(logger, level)| {
-            targets_of(logger).into_iter().map(move |target| format!(",{target}={level}"))
-        });
-        filter(&format!("{self}{}", String::from_iter(targets))).unwrap_or_else(|_| EnvFilter::new("info"))
+        for (logger, rest) in of_modules.chain(of_spans) {
+            text.extend(targets_of(logger).into_iter().map(|target| format!(",{target}{rest}")));
+        }
+        filter(&text).unwrap_or_else(|_| EnvFilter::new("info"))
     }
 
     fn all(&self) -> BTreeMap<String, LevelFilter> {
@@ -216,6 +228,11 @@ mod tests {
                 );
             }
         }
+        assert!(
+            filter_of("helix_server::shard[{group}]=debug")
+                .to_string()
+                .contains("helix_replication::shard[{group}]")
+        );
         assert!(shows_debug("warn,helix_server::api=debug", AUDIT));
         assert!(!shows_debug("warn,helix_server::api::audit=debug", "helix_api::handlers::produce"));
     }
