@@ -2,7 +2,7 @@
 //!
 //! * `config` reads and checks the settings: `ServerConfig`, `BrokerConfig` and `TopicConfig`.
 //! * `env` is the only way to clocks, disks, the network and threads. The simulation replaces its `Env`.
-//! * `security` has TLS, logins, ACLs and quotas. `Authorizer` decides what a client may do.
+//! * `security` has TLS, logins, ACLs and quotas. `security/acl/authorizer.rs` decides what a client may do.
 //! * `durable` has the small files of the data directory, and `store` reaches object storage.
 //! * `ops` has the metrics, the log, the HTTP address, and the reports that commands decode.
 //! * The single files are types that all layers share, such as ids, feature levels and memory budgets.

@@ -1,4 +1,6 @@
-//! Watches the disk of the log, and reports when the node refuses records for lack of space and when it
+//! The background jobs for the disk: `reclaim`, `erasure`, `scrubber`, `notes` and `suspect_log_keeper`.
+//!
+//! This file watches the disk of the log, and reports when the node refuses records for lack of space and when it
 //! accepts them again.
 
 pub(super) mod erasure;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use helix_api::handlers::Services;
 use helix_api::monitor::survey::Surveyor;
-use helix_broker::broker::arrivals::Arrivals;
 use helix_broker::broker::fetch::lookup::{MAX_SEARCHES, inspections};
 use helix_broker::broker::fetch::sessions::FetchSessions;
 use helix_broker::broker::fetch::unless_stalled;
 use helix_broker::broker::producer_ids::ProducerIds;
+use helix_broker::broker::request_memory::Arrivals;
 use helix_broker::broker::topics::placing::ChosenReplicas;
 use helix_broker::broker::{Broker, BrokerParts, Budgets};
 use helix_broker::coordinator::matcher::Matcher;

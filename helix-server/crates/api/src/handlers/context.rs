@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use helix_broker::broker::Broker;
-use helix_broker::coordinator::connections::Sender;
+use helix_broker::coordinator::late_requests::Sender;
 use helix_broker::coordinator::matcher::Matcher;
 use helix_broker::coordinator::schema_registry::SchemaRegistry;
 use helix_broker::coordinator::share::service::Shares;

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use helix_broker::broker::arrivals::{Arrivals, Arriving};
+use helix_broker::broker::request_memory::{Arrivals, Arriving};
 use helix_kafka::wire::reader::{BUFFER_BYTES, FrameReader};
 use tokio::io::AsyncRead;
 use tokio::time::Instant;

@@ -1,6 +1,5 @@
 //! The interface that the Kafka APIs use: this node's view of the cluster, and its partitions.
 
-pub mod arrivals;
 pub mod calls;
 pub mod controller;
 pub mod fetch;
@@ -10,6 +9,7 @@ mod produce;
 pub mod producer_ids;
 mod quotas;
 mod recovery;
+pub mod request_memory;
 mod share;
 pub mod tier;
 pub mod topics;
@@ -52,9 +52,9 @@ use helix_wal::Wal;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use self::arrivals::Arrivals;
 use self::fetch::sessions::FetchSessions;
 use self::producer_ids::ProducerIds;
+use self::request_memory::Arrivals;
 use self::topics::placing::ChosenReplicas;
 use crate::broker::calls::leader_request::LeaderRequests;
 use crate::broker::controller::Controller;

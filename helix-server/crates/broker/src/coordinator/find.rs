@@ -4,8 +4,8 @@ use helix_kafka::coordinator_hash;
 use helix_platform::ids::NodeId;
 use helix_replication::controller::commands::{BrokerRegistration, CommandError};
 
+use super::coordinators::Coordinators;
 use super::machine::{CoordinatorError, StateMachine};
-use super::registry::Coordinators;
 use super::transactions::state::Member;
 use crate::broker::controller::SubmitError;
 

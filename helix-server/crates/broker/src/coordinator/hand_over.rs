@@ -5,7 +5,7 @@ use std::time::Duration;
 use helix_platform::ids::NodeId;
 use tokio::time::Instant;
 
-use super::connections::Sender;
+use super::late_requests::Sender;
 use super::machine::CoordinatorError;
 use super::node_call::{CALL_BACKOFF, Callee};
 use super::transactions::call::{Answer, Granted, Origin, Request, TransactionError};

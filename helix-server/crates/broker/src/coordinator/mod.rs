@@ -1,7 +1,7 @@
 //! Coordinators: replicated state machines whose log is a partition of an internal topic.
 //!
 //! A partition of the topic is an ordinary partition. Its leader runs the coordinator of everything that
-//! hashes to it: `registry` starts and stops coordinators with the leadership, `runtime` replays the log,
+//! hashes to it: `coordinators` starts and stops them with the leadership, `runtime` replays the log,
 //! takes one call at a time and appends, and `log` encodes records as batches in Kafka's format. The
 //! coordinated state is a [`machine::StateMachine`] without IO or a clock; consumer groups (`groups`),
 //! `transactions` and schemas (`subjects`) are the three kinds.
@@ -21,17 +21,17 @@
 //!   rewrites it: when it exceeds `helix.coordinator.log.bytes` and several times the live state, and no
 //!   append is in flight, the coordinator appends all live state again and moves the start of the log there.
 
-pub mod connections;
+mod coordinators;
 mod find;
 pub mod groups;
 mod hand_over;
 pub mod lag;
+pub mod late_requests;
 mod log;
 pub mod machine;
 pub mod matcher;
 pub mod node_call;
 mod partition_log;
-mod registry;
 mod room;
 mod runtime;
 pub mod schema_registry;

@@ -17,7 +17,7 @@ import { overview } from "./cluster/overview.js";
 import { Page } from "./page.js";
 import { quotas } from "./quotas.js";
 import { recovery } from "./cluster/recovery.js";
-import { groupSettings, nodeSettings } from "./settings.js";
+import { groupSettings, nodeSettings } from "./configs.js";
 import { subject, subjects } from "./subjects/subjects.js";
 import { topic } from "./topics/topic.js";
 import { topics } from "./topics/topics.js";

@@ -142,7 +142,7 @@ pub struct Stalls {
 }
 
 pub struct Health {
-    pub service: super::given_up::Service,
+    pub service: super::unbroken_service::Service,
     view: ArcSwap<HealthView>,
     stalls: watch::Sender<Stalls>,
     /// The longest wait for followers that the shards have noted since the last check.
@@ -159,7 +159,7 @@ impl Default for Health {
         let (view, replication_wait_ms, lagging_partners, is_own_link_slow, is_stray) = Default::default();
         let stalls = watch::Sender::new(Stalls::default());
         Self {
-            service: super::given_up::Service::default(),
+            service: super::unbroken_service::Service::default(),
             view,
             stalls,
             replication_wait_ms,

@@ -1,12 +1,12 @@
 //! The other nodes: who they are, whether they are reachable, and how to send to them.
 
 pub mod call;
-pub(crate) mod given_up;
 pub mod health;
 pub mod leaders;
 mod liveness;
 pub mod peer_rules;
 pub mod stores;
+pub(crate) mod unbroken_service;
 pub mod user_calls;
 
 use std::collections::BTreeMap;

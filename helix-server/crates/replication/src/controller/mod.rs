@@ -1,6 +1,5 @@
-//! The cluster's metadata as a pure state machine. Group 0 replicates `commands`, `machine` applies them to
-//! the `image` that every request reads, and `placement` chooses the nodes of new partitions.
-//! `balance` and `voters` decide what changes when nodes join or leave.
+//! The cluster's metadata as a pure state machine. Group 0 replicates `commands`, and `machine` applies them to
+//! the `image` that every request reads. `moves` chooses the nodes of replicas, and `nodes` those that vote.
 
 pub mod access;
 mod apply;

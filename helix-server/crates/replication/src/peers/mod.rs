@@ -10,9 +10,7 @@
 //! Delivery is not reliable. A message that cannot be sent is dropped and counted, and its sender repeats it
 //! if necessary, as Raft does. Sending never blocks, and every queue is limited in bytes.
 //!
-//! Read [`handshake::hello`] (who may connect), [`codec::frame`] and [`codec`] (encoding), then `link` and `batch` (sending),
-//! `inbound` (receiving), `bulk` (messages sent in two parts), `downloads` (records that come through the
-//! store) and `heartbeats`.
+//! Read `handshake` (who may connect) and `codec` (the encoding), then `outbound`, `inbound` and `heartbeats`.
 
 pub mod codec;
 mod context;

@@ -1,4 +1,4 @@
-//! The loop of a shard: it takes messages, has gathered batches proposed (`propose.rs`), and carries out what the
+//! The loop of a shard: it takes messages, proposes gathered batches (`propose.rs`), and carries out what the
 //! Raft core returns (`process_ready.rs`).
 
 use std::collections::HashMap;

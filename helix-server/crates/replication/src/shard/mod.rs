@@ -3,8 +3,8 @@
 //! A shard is one task with a mailbox. Everything that concerns a group is a message to its shard. Only the
 //! shard touches the group, so no locks are needed.
 //!
-//! A record passes `core`, `propose`, `process_ready`, `log/writer` and `apply`. Each other feature has a folder, whose
-//! types own its state and make its decisions. The methods of [`Shard`] there only connect them to Raft and the
+//! A record passes `core`, `propose`, `process_ready`, `log/writer` and `apply`. Each other feature has a file or a
+//! folder. Its types own its state and make its decisions, and methods of [`Shard`] connect them to Raft and the
 //! replicas.
 
 mod admission;

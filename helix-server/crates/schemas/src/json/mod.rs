@@ -1,4 +1,4 @@
-//! Records with a JSON Schema are JSON already.
+//! JSON Schema: checks and compares schemas, and validates records. Those are JSON already, and need no decoding.
 
 mod compare;
 mod compare_keywords;

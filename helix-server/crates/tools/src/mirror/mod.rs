@@ -1,10 +1,10 @@
 //! The copier: a client of a source cluster and of Helix, without files of its own.
 //!
-//! `routes` gives each pair of leaders a `lane`, which copies what the `position` of each partition allows.
-//! `topics` and `offsets` follow the rest. `survey` and `verify` compare the clusters. Errors are sentences for
-//! the operator, because the copier treats them all alike: it asks both clusters again. `holdings` lists what
-//! else a cluster holds, and `standby` decides whether that is followed. `guard` stops a standby whose source
-//! has gone back in time.
+//! In `records`, `routes` gives each pair of leaders a `lane`, which copies what the `position` of each partition
+//! allows. `topics`, `groups` and `access` follow the rest, and `survey` compares the clusters. `standby` decides
+//! whether all that a cluster holds is followed, and stops if the source has gone back in time.
+//!
+//! Errors are sentences for the operator, because the copier treats them all alike: it asks both clusters again.
 
 pub(crate) mod access;
 #[cfg(any(test, feature = "testing"))]

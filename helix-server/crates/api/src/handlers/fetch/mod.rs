@@ -1,5 +1,7 @@
-//! Fetch (key 1): reads committed batches, waits until there are enough (long poll), and supports sessions
-//! (KIP-227).
+//! The APIs that read partitions: Fetch, ListOffsets and OffsetForLeaderEpoch.
+//!
+//! This file has Fetch (key 1). It reads committed batches, waits until there are enough (long poll), and supports
+//! sessions (KIP-227).
 
 pub(super) mod encode;
 mod history;

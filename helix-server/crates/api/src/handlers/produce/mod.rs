@@ -4,10 +4,10 @@
 mod check;
 mod copy;
 pub mod outline;
-mod permission;
 mod replica;
 pub(super) mod schema_rules;
 mod time;
+mod verify_transaction;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ use uuid::Uuid;
 
 use self::check::Admission;
 use self::outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
-use self::permission::Joining;
 use self::replica::{Source, Steering, Taker, steered};
+use self::verify_transaction::Joining;
 use super::access::rights::Rights;
 use super::context::{Services, Session};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
@@ -314,7 +314,7 @@ async fn role(
     let members = transactional.filter_map(|one| Member::of(&one.topic, one.partition)).collect();
     let bytes = ready.iter().map(|one| one.batch.total_bytes()).sum();
     let joining = Joining { transactional_id, producer, members, known_epoch, bytes, version, timeout };
-    permission::ask(services, joining).await.map(Role::Permitted)
+    verify_transaction::ask(services, joining).await.map(Role::Permitted)
 }
 
 /// What the client gets. Closing the connection is the only way to report an error for `acks=0`.

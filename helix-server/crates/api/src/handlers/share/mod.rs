@@ -1,4 +1,4 @@
-//! What the requests about share groups have in common.
+//! The APIs of share groups. This file has what they have in common.
 
 pub(super) mod alter_share_group_offsets;
 pub(super) mod delete_share_group_offsets;

@@ -1,4 +1,4 @@
-//! The APIs that create, describe and delete topics.
+//! The APIs about topics, including Metadata, CreatePartitions and DeleteRecords.
 
 pub(super) mod attachments;
 pub(super) mod create_partitions;

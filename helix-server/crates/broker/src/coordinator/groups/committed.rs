@@ -10,7 +10,7 @@ use helix_raft::GroupId;
 use helix_replication::partition::transactions::Permission;
 
 use super::call::{GroupError, OffsetResults, Reply};
-use crate::coordinator::connections::Sender;
+use crate::coordinator::late_requests::Sender;
 
 /// The partition that an offset belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

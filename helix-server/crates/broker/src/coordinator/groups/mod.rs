@@ -46,7 +46,7 @@ use self::group::Group;
 use self::later::LaterRecords;
 use self::records::Key;
 use self::space::Limits;
-use crate::coordinator::connections::Connections;
+use crate::coordinator::late_requests::Connections;
 use crate::coordinator::machine::{LogRecord, Now, StateMachine, WriteError};
 
 /// The node's configuration of consumer groups.

@@ -18,7 +18,7 @@ use super::committed::{
 use super::continuation::{Action, Effects};
 use super::group::Group;
 use super::undecided::Change;
-use crate::coordinator::connections::Late;
+use crate::coordinator::late_requests::Late;
 use crate::coordinator::machine::Now;
 
 /// The most bytes of tombstones in one write. A batch that is too large would fail in every check.

@@ -10,8 +10,8 @@ use super::consumer::call::Cluster;
 use super::space::Limits;
 use super::{GroupCall, Groups, GroupsConfig};
 use crate::broker::Broker;
+use crate::coordinator::coordinators::Coordinators;
 use crate::coordinator::matcher::Matcher;
-use crate::coordinator::registry::Coordinators;
 use crate::coordinator::runtime::Deliver;
 
 /// The coordinators of consumer groups on this node.

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::replay::Replay;
 use crate::broker::Broker;
-use crate::coordinator::registry::Coordinators;
+use crate::coordinator::coordinators::Coordinators;
 use crate::coordinator::subjects::errors::{Outcome, unavailable};
 use crate::coordinator::subjects::machine::Subjects;
 

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::fate::{Fate, Overdue};
 use super::state::{Member, Phase, Transaction};
-use crate::coordinator::connections::Sender;
+use crate::coordinator::late_requests::Sender;
 use crate::coordinator::machine::{CoordinatorError, Reply};
 
 #[derive(Debug)]

@@ -36,7 +36,7 @@ use self::rules::Step;
 use self::space::Limits;
 use self::state::{Phase, RaisedBy, Transaction};
 use self::table::Table;
-use super::connections::{Connections, Late};
+use super::late_requests::{Connections, Late};
 use super::machine::{EffectsOf, LogRecord, Now, Reply, StateMachine, WriteError};
 
 /// How long a request waits for the markers of the previous transaction.

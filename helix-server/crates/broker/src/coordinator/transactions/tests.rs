@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::call::{End, Init, Join};
 use super::state::{EXHAUSTED_EPOCH, Member};
 use super::*;
-use crate::coordinator::connections::Sender;
+use crate::coordinator::late_requests::Sender;
 use crate::coordinator::machine::Write;
 use crate::coordinator::room::Room;
 

@@ -13,9 +13,9 @@ use super::space::Limits;
 use super::state::{Member, Phase};
 use super::{Retention, Transactions, markers};
 use crate::broker::Broker;
+use crate::coordinator::coordinators::Coordinators;
 use crate::coordinator::groups::topic::GroupCoordinators;
 use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
-use crate::coordinator::registry::Coordinators;
 use crate::coordinator::runtime::Deliver;
 
 /// The coordinators of transactions on this node.

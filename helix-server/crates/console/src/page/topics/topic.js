@@ -10,7 +10,7 @@ import { bytes, count, plural, sentence, time } from "../widgets/format.js";
 import { button, choices, field } from "../widgets/forms.js";
 import { groupList } from "../groups/groups.js";
 import { messagesLink, subjectLink } from "../widgets/links.js";
-import { changeSetting, settingList } from "../settings.js";
+import { changeSetting, settingList } from "../configs.js";
 import { card, pager, table } from "../widgets/tables.js";
 import { addPartitions, deleteTopic, emptyTopic } from "./topic_changes.js";
 import { atLeast, isTiered, messageCount, remoteSize, state, traffic } from "./topics.js";

@@ -1,4 +1,4 @@
-//! A SASL login, as a state machine over the messages of the client.
+//! SASL: its mechanisms and their users. This file has a login, as a state machine over the messages of the client.
 
 pub mod jwks;
 pub mod oauth;

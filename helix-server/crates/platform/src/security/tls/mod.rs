@@ -1,4 +1,6 @@
-//! The certificates of a listener. Their files are read again while the node runs.
+//! TLS: certificates, keys and their stores, and the users that certificates name.
+//!
+//! This file has the certificates of a listener. Their files are read again while the node runs.
 
 pub mod certificate;
 pub mod certificate_advice;

@@ -1,7 +1,4 @@
-//! Partitions that move between nodes.
-//!
-//! A partition's replicas in the image are its target. The leader of its group changes the members to match,
-//! and reports when they do. Until then, the nodes that it is leaving keep their replicas.
+//! Chooses the nodes of replicas (`placement`, `balance`, `healing`), and records the partitions that move.
 
 pub mod balance;
 pub mod healing;

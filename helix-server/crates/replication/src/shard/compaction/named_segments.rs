@@ -10,8 +10,8 @@ use crate::shard::context::ShardContext;
 use crate::shard::log::checkpoint::stored_section;
 use crate::shard::log::entries::delete_cleaned_segments;
 
-/// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored. They outlast
-/// a replica's record, until its deletion is durable.
+/// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored. A group's
+/// entry outlasts its replica's record, until the deletion is durable.
 #[derive(Default)]
 pub(crate) struct NamedSegments(HashMap<GroupId, BTreeSet<CleanedSegmentId>>);
 

@@ -32,7 +32,7 @@ impl Relaxation {
     }
 }
 
-/// The durability for a partition whose topic or node may have `named` one.
+/// The durability that a partition needs. `named` is the setting of its topic or node, if there is one.
 pub(crate) const fn required_durability(
     named: Option<WriteDurability>,
     of_node: Durability,

@@ -42,7 +42,7 @@ impl LogWriter {
         self.permits.extend(permit);
     }
 
-    /// The shard wakes up. Returns the nap that the last writes expect it to end.
+    /// The shard wakes up. Returns the nap of the last writes, for the mailbox to end.
     pub(crate) const fn take_nap(&mut self) -> Option<Nap> {
         self.nap.take()
     }
@@ -101,6 +101,8 @@ impl LogWriter {
         let are_held = !self.permits.is_empty() && !self.writes.runs.is_empty();
         let permits = are_held.then(|| Arc::<[_]>::from_iter(self.permits.drain(..)));
         self.permits.clear();
+        // After a panic, no later round may report these entries as synced.
+        let syncs = std::mem::take(&mut self.writes.syncs);
         let mut last_dir = None;
         self.writes.runs.sort_by_key(|run| run.dir);
         for run in self.writes.runs.drain(..) {
@@ -133,7 +135,7 @@ impl LogWriter {
                 }
             });
         }
-        for (dir, positions) in std::mem::take(&mut self.writes.syncs) {
+        for (dir, positions) in syncs {
             sync(context, context.dirs.get(dir), positions);
         }
         self.begin_due_syncs(context);

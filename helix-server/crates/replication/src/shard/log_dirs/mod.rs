@@ -1,4 +1,6 @@
-//! Closes the replicas whose log directory is offline, and opens them again.
+//! Chooses each replica's log directory, moves it to another, and refills lost logs.
+//!
+//! This file closes the replicas whose directory is offline, and opens them again.
 
 pub(super) mod choice;
 pub mod future_replica;

@@ -42,7 +42,7 @@ impl Attempt {
     }
 }
 
-/// What a leader waits for while it can't change the voters. It has no use for members that are `kept_out`.
+/// What a leader waits for while it can't change the voters. Members that are kept out count as silent.
 pub(super) fn waiting_stage(
     status: &Status,
     is_kept_out: impl Fn(ReplicaId) -> bool,

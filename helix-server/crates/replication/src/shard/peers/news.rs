@@ -1,4 +1,4 @@
-//! What a shard has heard of the other nodes' disks: outages, stops and lags. Pure.
+//! What a shard has heard of the other nodes' disks: outages, stops and lags.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

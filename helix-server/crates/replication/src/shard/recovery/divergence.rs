@@ -12,7 +12,8 @@ pub(super) struct Returning<'a> {
 }
 
 impl Returning<'_> {
-    /// A takeover that was not forced has every committed entry. The metadata knows only the `last_takeover`.
+    /// Whether a takeover may have dropped its records. One that was not forced has every committed entry.
+    /// The metadata knows only the `last_takeover`.
     pub(super) fn may_have_diverged(&self, leader_term: Term, last_takeover: Option<Takeover>) -> bool {
         let Self { me, members, is_recovering, last_term } = *self;
         let is_only_one = !is_takeover_between(Term(last_term.0 + TAKEOVER_TERMS), leader_term);

@@ -14,7 +14,7 @@ use crate::shard::mailbox::{MoveMessage, ShardMessage};
 /// The pause after a file could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
-/// Writes the files of a shard's replicas.
+/// Saves the records that a shard's replicas give up.
 #[derive(Default)]
 pub(crate) struct Rescue {
     /// One replica writes at a time.

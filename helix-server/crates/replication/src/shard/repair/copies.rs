@@ -20,7 +20,7 @@ pub(crate) struct Copies<'a> {
 }
 
 impl Copies<'_> {
-    /// Sorts the nodes that have said that they lack a damaged entry.
+    /// Whether the leader, or all other replicas, are among the nodes that lack a damaged entry.
     pub(super) fn answers(&self, lacking: &[NodeId], is_metadata_current: bool) -> Answers {
         let lacks =
             |disk: ReplicaId| self.context.cluster.node_of(disk).is_some_and(|it| lacking.contains(&it));

@@ -1,4 +1,6 @@
-//! The records of a shard's replicas, and the indexes over them.
+//! Opens, resets, releases and deletes a shard's replicas, as their `life_cycle` decides.
+//!
+//! This file has their records, and the indexes over them.
 
 mod delete;
 pub(super) mod life_cycle;

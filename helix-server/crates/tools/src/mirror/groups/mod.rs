@@ -1,4 +1,4 @@
-//! Lists the groups of a cluster.
+//! Lists the groups of a cluster, and copies their committed `offsets`.
 
 pub(crate) mod offsets;
 

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, error};
 
-use super::connections::Connections;
+use super::late_requests::Connections;
 use super::machine::{CoordinatorError, Reply, StateMachine};
 use super::partition_log::PartitionLog;
 use super::runtime::{Deliver, Ended, Runtime};
