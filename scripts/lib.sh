@@ -11,6 +11,7 @@ export CARGO_BUILD_TARGET_DIR=$target
 # Downloads and built tools, shared by all checkouts.
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
 # The sources of all crates, from the root.
+# shellcheck disable=SC2034 # for the scripts that source this one
 mapfile -t source_folders < <(cd "$root" && printf '%s\n' helix-*/src helix-server/crates/*/src)
 # The program's package and its parts.
 mapfile -t server_packages < <(echo helix-server && cd "$root/helix-server/crates" && printf 'helix-%s\n' *)
@@ -219,7 +220,7 @@ build_quick_server() {
     [ -z "${HELIX_SERVER_BIN:-}" ] || { build_server && return; }
     server=$quick_server
     need_server_build
-    announce_build "$server" 7 4300
+    announce_build "$server" 7 3000
     # Incremental state would cost memory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/quick \
         cargo_build --bin helix-server "${without_assertions[@]}" "$optimised_wal"
