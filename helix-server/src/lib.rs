@@ -1,4 +1,5 @@
-//! The program: it puts the crates in `crates/` together. `docs/internals/architecture.md` has a picture of them.
+//! The program: it puts the crates in `crates/` together. `docs/internals/architecture.md` has a picture of
+//! them.
 //!
 //! * `cli` parses the command line into a `Command`, which `main.rs` carries out.
 //! * `node` starts and stops a node, and runs its background jobs.

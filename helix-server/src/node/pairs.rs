@@ -1,5 +1,5 @@
-//! Asks the metadata for its vote, for replicas whose only partner has failed. `shard/pairs/arbitration.rs` finds
-//! those, and `controller/pairs.rs` decides.
+//! Asks the metadata for its vote, for replicas whose only partner has failed. `shard/pairs/arbitration.rs`
+//! finds those, and `controller/pairs.rs` decides.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Serves Kafka's protocol to clients.
 //!
 //! * `net` accepts connections, logs clients in, and keeps their responses in order.
-//! * `handlers` has a file for each Kafka API, in a folder for its subject. Each gets the node's `Services` and the
-//!   client's `Session`.
+//! * `handlers` has a file for each Kafka API, in a folder for its subject. Each gets the node's `Services`
+//!   and the client's `Session`.
 //! * `monitor` gathers figures from all nodes, for the metrics and the console.
 //!
 //! It may use `helix-broker` and the crates below that. Start reading at `net/connection.rs`, and go on to

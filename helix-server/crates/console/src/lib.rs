@@ -4,7 +4,8 @@
 //! * `Console` is its state on one node, and `http` has its routes and limits.
 //! * `login` finds the `Viewer` who asks. That user's Kafka requests pass the same handlers as those of a
 //!   connection (`client`), so the rights are the same. Lists leave out what the user may not see.
-//! * The other modules each answer for one subject, such as `groups`. `page/` has a file or folder of that name.
+//! * The other modules each answer for one subject, such as `groups`. `page/` has a file or folder of that
+//!   name.
 //!
 //! It may use `helix-api` and the crates below that. Start reading at `http/routes.rs`.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]

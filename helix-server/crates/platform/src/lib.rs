@@ -7,7 +7,8 @@
 //! * `ops` has the metrics, the log, the HTTP address, and the reports that commands decode.
 //! * The single files are types that all layers share, such as ids, feature levels and memory budgets.
 //!
-//! It may use `helix-kafka`, `helix-raft` and `helix-wal`. Start reading at `config/properties.rs` or `env/mod.rs`.
+//! It may use `helix-kafka`, `helix-raft` and `helix-wal`. Start reading at `config/properties.rs` or
+//! `env/mod.rs`.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 #![expect(missing_docs, reason = "only the crates of helix-server use this one")]
 

@@ -1,10 +1,11 @@
 //! Keeps each partition, and the cluster's metadata, as a Raft log on several nodes.
 //!
-//! * `shard` runs the node's Raft groups. A `Shard` alone changes its groups; others send to it through `Shards`.
+//! * `shard` runs the node's Raft groups. A `Shard` alone changes its groups; others send to it through
+//!   `Shards`.
 //! * `partition` is the state machine of a partition. Readers see its `PartitionView`.
 //! * `controller` is the state machine of the metadata. Readers see its `ClusterImage`.
-//! * `peers` has the connections between nodes, `cluster` what is known of the other nodes, and `founding` their
-//!   first agreement.
+//! * `peers` has the connections between nodes, `cluster` the other nodes' health and leaders, and
+//!   `founding` their first agreement.
 //! * `log_dirs` has the WAL of each log directory, and `tier` the records in object storage.
 //!
 //! It may use `helix-platform` and the crates below that. Start reading at `shard/core.rs`.

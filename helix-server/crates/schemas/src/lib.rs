@@ -1,5 +1,5 @@
-//! Avro, Protobuf and JSON Schema: decodes and encodes keys and values in Confluent's wire format, and checks and
-//! compares schemas. The built-in registry's state is in `helix-broker`.
+//! Avro, Protobuf and JSON Schema: decodes and encodes keys and values in Confluent's wire format, and checks
+//! and compares schemas. The built-in registry's state is in `helix-broker`.
 //!
 //! * `Schema` decodes a record, and `Encoder` writes one.
 //! * `Definition` is a schema as the registry checks and compares it.

@@ -1,4 +1,5 @@
-//! The commands for people who run a cluster. They speak Kafka's protocol, so most also work with Apache Kafka.
+//! The commands for people who run a cluster. They speak Kafka's protocol, so most also work with Apache
+//! Kafka.
 //!
 //! * `commands` has a module for each command. `Tool` runs one, and a `Failure` says what to do next.
 //! * `client` is their Kafka client. `Cluster` sends each request to the node that answers it.

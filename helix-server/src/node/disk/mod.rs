@@ -1,7 +1,7 @@
 //! The background jobs for the disk: `reclaim`, `erasure`, `scrubber`, `notes` and `suspect_log_keeper`.
 //!
-//! This file watches the disk of the log, and reports when the node refuses records for lack of space and when it
-//! accepts them again.
+//! This file watches the disk of the log, and reports when the node refuses records for lack of space and
+//! when it accepts them again.
 
 pub(super) mod erasure;
 pub(super) mod notes;

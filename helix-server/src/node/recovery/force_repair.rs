@@ -5,7 +5,7 @@ use helix_platform::entry::ToWal;
 use helix_platform::ops::reports::compaction::Repaired;
 use helix_platform::ops::reports::force_election::{Forced, GroupReport};
 use helix_raft::GroupId;
-use helix_replication::shard::mailbox::{Damage, ShardMessage};
+use helix_replication::shard::mailbox::{Damage, DamageMessage, ShardMessage};
 use helix_replication::shard::repair::lost_entries::{DropError, LostEntries};
 
 use super::takeover::Hosted;
@@ -89,7 +89,7 @@ async fn give_up(broker: &Broker, lost: &LostEntries<'_>, damage: Damage) -> Res
         Damage::LostEnd => None,
     };
     if let Some(index) = cut_at {
-        broker.parts.shards.send(group, ShardMessage::CutLog(group, index));
+        broker.parts.shards.send(group, ShardMessage::Damage(group, DamageMessage::CutLog(index)));
         return Ok(" (its log is cut at the corruption; later records go to a given-up file)".to_owned());
     }
     let log = broker.dirs().of_group(group).wal.bounds(group.to_wal());

@@ -49,7 +49,7 @@ impl Inner {
             replica.log.doubt();
         }
         let before = replica.log.positions();
-        // A recovering replica may lack what is unreadable.
+        // A recovering replica may lack its unreadable entries.
         let may_be_cut = replica.damaged && recovering;
         let reopened = replica.log.reopen(last, crash.unwrap_or(Crash::Process), may_be_cut);
         let now: BTreeMap<Index, Logged> = replica.log.positions().into_iter().collect();

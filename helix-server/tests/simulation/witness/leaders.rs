@@ -1,4 +1,5 @@
-//! Checks that a term has one leader, which has every committed entry, and that replicas follow only that one.
+//! Checks that a term has one leader, which has every committed entry, and that replicas follow only that
+//! one.
 
 use helix_raft::{GroupId, ReplicaId, Term};
 

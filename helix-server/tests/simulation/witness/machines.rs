@@ -11,7 +11,7 @@ use crate::network::Place;
 /// What is known of each group on one disk.
 pub(super) type OfDisk<T> = Vec<(GroupId, T)>;
 
-/// Exchanges what is known of the disk at `place` for `other`.
+/// Replaces the notes on the disk at `place` with `other`, and returns the old ones.
 pub(super) fn exchange<T>(
     all: &mut BTreeMap<(Place, GroupId), T>,
     place: Place,

@@ -1,4 +1,5 @@
-//! Checks that a quorum has stored each committed entry, and that a leader counts only copies of its own term.
+//! Checks that a quorum has stored each committed entry, and that a leader counts only copies of its own
+//! term.
 
 use helix_raft::{GroupId, Incarnation, Index, ReplicaId, Term};
 use helix_replication::controller::commands::METADATA_GROUP;
@@ -23,7 +24,8 @@ impl Inner {
         let replica =
             self.replicas.get(&(place, group)).filter(|replica| !self.is_left_behind(group, replica));
         let Some(replica) = replica else { return };
-        // A leader's log is verified once it is stored. If that comes with a commit, the commit is shown first.
+        // A leader's log is verified once it is stored. If that comes with a commit, the commit is shown
+        // first.
         if replica.recovering && replica.leads.is_some() {
             self.holdings.mark_all(place, group, &replica.log);
         }

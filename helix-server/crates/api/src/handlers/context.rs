@@ -39,7 +39,8 @@ pub struct Services {
     /// The recent past, for the console.
     pub journal: Mutex<Journal>,
     pub recovery: RecoveryPlans,
-    /// The commit that the program was built from. Only its own crate knows it, so that a commit rebuilds no other.
+    /// The commit that the program was built from. Only its own crate knows it, so that a commit rebuilds no
+    /// other.
     pub commit: &'static str,
 }
 

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use super::Broker;
 
 impl Broker {
-    /// Passes a producer's batch on, after all earlier ones of its partition. It goes straight to its shard, unless
-    /// it or an earlier batch takes the way through the store (`via_store/`).
+    /// Passes a producer's batch on, after all earlier ones of its partition. It goes straight to its shard,
+    /// unless it or an earlier batch takes the way through the store (`via_store/`).
     pub fn produce(self: &Arc<Self>, batch: Produced, is_shared: bool, request_bytes: &mut Option<usize>) {
         let is_direct = !is_shared && !batch.is_forwarded && !self.tier().shared.has_waiting();
         if is_direct && !self.is_given_up(&batch.request) {

@@ -1,8 +1,8 @@
 //! The plan for a cluster with offline partitions. It needs no leader of the metadata.
 //!
 //! Each node describes its replicas (`survey.rs`). The node that was asked collects these and the history in
-//! the store (`plan.rs`, `stored.rs`), and `controller/recovery/rules/mod.rs` decides. `node/recovery/cluster_recovery/`
-//! carries the plan out.
+//! the store (`plan.rs`, `stored.rs`), and `controller/recovery/rules/mod.rs` decides.
+//! `node/recovery/cluster_recovery/` carries the plan out.
 
 pub mod gap_rules;
 pub mod gaps;

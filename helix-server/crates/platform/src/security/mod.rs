@@ -1,5 +1,5 @@
-//! Who clients are (`tls`, `login`, `oidc`) and what they may do (`acl`, `quota`). A connection asks before it
-//! reserves memory for a request. `http_client` reaches identity providers and registries.
+//! Who clients are (`tls`, `login`, `oidc`) and what they may do (`acl`, `quota`). A connection asks before
+//! it reserves memory for a request. `http_client` reaches identity providers and registries.
 
 pub mod acl;
 pub mod http_client;

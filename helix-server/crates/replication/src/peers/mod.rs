@@ -2,15 +2,16 @@
 //!
 //! Each pair of nodes has three *lanes*. Heartbeats, votes and other urgent messages use the *control* lane,
 //! which has its own thread. Log entries and their responses use the *data* lane. The payloads of large
-//! entries use the *bulk* lane, so that small messages do not queue after them, and so do requests in the name
-//! of users. On each lane, either node
-//! opens a connection to the other and only sends on it, so that a connection carries data in one direction.
-//! A node may open the data and bulk lanes several times; each such pair is a *stream*.
+//! entries use the *bulk* lane, so that small messages do not queue after them, and so do requests in the
+//! name of users. On each lane, either node opens a connection to the other and only sends on it, so that a
+//! connection carries data in one direction. A node may open the data and bulk lanes several times; each such
+//! pair is a *stream*.
 //!
 //! Delivery is not reliable. A message that cannot be sent is dropped and counted, and its sender repeats it
 //! if necessary, as Raft does. Sending never blocks, and every queue is limited in bytes.
 //!
-//! Read `handshake` (who may connect) and `codec` (the encoding), then `outbound`, `inbound` and `heartbeats`.
+//! Read `handshake` (who may connect) and `codec` (the encoding), then `outbound`, `inbound` and
+//! `heartbeats`.
 
 pub mod codec;
 mod context;

@@ -1,4 +1,4 @@
-//! The state of the connections to a node, for metrics and tests.
+//! The state of the connections to a node, for flow control and tests.
 
 use helix_platform::ids::NodeId;
 

@@ -133,7 +133,7 @@ impl Shard {
     }
 
     /// Continues after damaged entries have been repaired.
-    pub(super) fn on_repaired(&mut self, group: GroupId) {
+    pub(crate) fn on_repaired(&mut self, group: GroupId) {
         if let Some(range) = self.replicas.get_mut(group).and_then(|replica| replica.stalled.take()) {
             self.read_committed(group, range);
         }

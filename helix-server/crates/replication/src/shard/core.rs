@@ -191,7 +191,6 @@ impl Shard {
                 self.guarded(group, |shard| shard.configure(group, &config));
             }
             ShardMessage::RelaxationRecorded => self.on_relaxation_recorded(),
-            ShardMessage::StateDamaged(group) => self.guarded(group, |shard| shard.rewrite_state(group)),
             ShardMessage::DeleteGroup(group) => self.delete_group(group),
             ShardMessage::Stored { positions, durability } => self.on_stored(positions, durability),
             ShardMessage::VotePersisted { group, state } => {
@@ -216,30 +215,11 @@ impl Shard {
                 self.wakes.admit(replica, bucket, self.ticks, || self.raft.wake(replica, bucket));
             }
             ShardMessage::AnnounceTo(node) => self.announcer.note_uninformed(node),
-            ShardMessage::DeleteRecords { group, request } => {
-                self.guarded(group, |shard| shard.on_delete_records(group, request));
+            ShardMessage::LogStart(group, what) => {
+                self.guarded(group, |it| it.on_log_start_message(group, what));
             }
-            ShardMessage::AdvanceLogStart { group, log_start } => {
-                self.guarded(group, |shard| shard.advance_log_start(group, log_start));
-            }
-            ShardMessage::LeaderLogStart(group, epoch, start) => {
-                self.guarded(group, |it| it.follow_log_start(group, epoch, start));
-            }
-            ShardMessage::FirstKeptFound { group, generation, index, base_offset } => {
-                self.guarded(group, |shard| shard.on_first_kept_found(group, generation, index, base_offset));
-            }
-            ShardMessage::Repaired { group } => self.guarded(group, |shard| shard.on_repaired(group)),
-            ShardMessage::NotRepaired { group, index, lacking } => {
-                self.guarded(group, |shard| shard.on_not_repaired(group, index, &lacking));
-            }
-            ShardMessage::CutLog(group, index) => self.guarded(group, |shard| shard.cut_log(group, index)),
-            ShardMessage::MarkedRecovering { group } => {
-                self.guarded(group, |shard| shard.on_marked_recovering(group));
-            }
+            ShardMessage::Damage(group, what) => self.guarded(group, |it| it.on_damage_message(group, what)),
             ShardMessage::LogDeleted { group } => self.guarded(group, |shard| shard.on_log_deleted(group)),
-            ShardMessage::LogStartRecorded { group, index, term, obsolete } => {
-                self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
-            }
             ShardMessage::CleanSection(group, message) => self.on_section_message(group, message),
             ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
             ShardMessage::Sealed { groups } => self.checkpoint_in_turn(groups),

@@ -3,9 +3,9 @@
 //! A shard is one task with a mailbox. Everything that concerns a group is a message to its shard. Only the
 //! shard touches the group, so no locks are needed.
 //!
-//! A record passes `core`, `propose`, `process_ready`, `log/writer` and `apply`. Each other feature has a file or a
-//! folder. Its types own its state and make its decisions, and methods of [`Shard`] connect them to Raft and the
-//! replicas.
+//! A record passes `core`, `propose`, `process_ready`, `log/writer` and `apply`. Each other feature has a
+//! file or a folder. Its types own its state and make its decisions, and methods of [`Shard`] connect them to
+//! Raft and the replicas.
 
 mod admission;
 mod apply;

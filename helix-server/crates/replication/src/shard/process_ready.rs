@@ -1,5 +1,5 @@
-//! Carries out what the Raft core returns: entries go to the WAL (`log/writer.rs`), votes to their file, messages
-//! to peers, and committed entries to the state machines (`apply.rs`).
+//! Carries out what the Raft core returns: entries go to the WAL (`log/writer.rs`), votes to their file,
+//! messages to peers, and committed entries to the state machines (`apply.rs`).
 
 use helix_platform::durable::state::suspect::SuspectLogUpdate;
 use helix_platform::entry::Command;
@@ -135,7 +135,7 @@ impl Shard {
         });
     }
 
-    /// Drops the oldest entries from memory. Beyond what is always kept, they stay only for a consumer that is
+    /// Drops the oldest entries from memory. Beyond `kept_tail_bytes`, entries stay only while a consumer is
     /// reading them.
     fn trim_tails(&mut self) {
         let (memory, shards) = (self.context.config.get().memory(), self.context.shards.count());

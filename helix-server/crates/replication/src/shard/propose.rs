@@ -1,4 +1,5 @@
-//! Makes entries of the batches that producers send, and of the node's own commands, and proposes them to Raft.
+//! Makes entries of the batches that producers send, and of the node's own commands, and proposes them to
+//! Raft.
 
 use std::ops::Bound::{Excluded, Unbounded};
 

@@ -1,4 +1,5 @@
-//! JSON Schema: checks and compares schemas, and validates records. Those are JSON already, and need no decoding.
+//! JSON Schema: checks and compares schemas, and validates records. Those are JSON already, and need no
+//! decoding.
 
 mod compare;
 mod compare_keywords;

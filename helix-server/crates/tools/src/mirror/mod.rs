@@ -1,10 +1,12 @@
 //! The copier: a client of a source cluster and of Helix, without files of its own.
 //!
-//! In `records`, `routes` gives each pair of leaders a `lane`, which copies what the `position` of each partition
-//! allows. `topics`, `groups` and `access` follow the rest, and `survey` compares the clusters. `standby` decides
-//! whether all that a cluster holds is followed, and stops if the source has gone back in time.
+//! In `records`, `routes` gives each pair of leaders a `lane`, which copies what the `position` of each
+//! partition allows. `topics`, `groups` and `access` follow the rest, and `survey` compares the clusters.
+//! `standby` decides whether all that a cluster holds is followed, and stops if the source has gone back in
+//! time.
 //!
-//! Errors are sentences for the operator, because the copier treats them all alike: it asks both clusters again.
+//! Errors are sentences for the operator, because the copier treats them all alike: it asks both clusters
+//! again.
 
 pub(crate) mod access;
 #[cfg(any(test, feature = "testing"))]

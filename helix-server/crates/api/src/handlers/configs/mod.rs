@@ -1,4 +1,5 @@
-//! The APIs about configurations. This file finds a resource for them, reads its configuration, and changes it.
+//! The APIs about configurations. This file finds a resource for them, reads its configuration, and changes
+//! it.
 
 pub(super) mod alter_configs;
 pub(super) mod describe_configs;

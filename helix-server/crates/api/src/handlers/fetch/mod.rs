@@ -1,7 +1,7 @@
 //! The APIs that read partitions: Fetch, ListOffsets and OffsetForLeaderEpoch.
 //!
-//! This file has Fetch (key 1). It reads committed batches, waits until there are enough (long poll), and supports
-//! sessions (KIP-227).
+//! This file has Fetch (key 1). It reads committed batches, waits until there are enough (long poll), and
+//! supports sessions (KIP-227).
 
 pub(super) mod encode;
 mod history;

@@ -1,4 +1,5 @@
-//! Requests that a node sends to another one in its own name. They travel like [`helix_replication::cluster::user_calls`].
+//! Requests that a node sends to another one in its own name. They travel like
+//! [`helix_replication::cluster::user_calls`].
 
 use std::time::Duration;
 

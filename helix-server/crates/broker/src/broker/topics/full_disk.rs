@@ -6,7 +6,7 @@ use std::time::Duration;
 use helix_platform::ids::NodeId;
 use helix_platform::ops::conditions::Fitness;
 use helix_raft::GroupId;
-use helix_replication::shard::mailbox::ShardMessage;
+use helix_replication::shard::mailbox::{LogStartMessage, ShardMessage};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -45,7 +45,8 @@ impl Broker {
         let request = |it| TypedRequest::LogStarts(groups.to_vec(), it);
         let starts = self.parts.leader_requests.ask(leader, request, Instant::now() + INTERVAL).await;
         for (group, (epoch, start)) in starts.unwrap_or_default() {
-            self.parts.shards.send(group, ShardMessage::LeaderLogStart(group, epoch, start));
+            let of_leader = LogStartMessage::OfLeader { epoch, log_start: start };
+            self.parts.shards.send(group, ShardMessage::LogStart(group, of_leader));
         }
     }
 }

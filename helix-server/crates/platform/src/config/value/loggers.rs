@@ -1,5 +1,6 @@
-//! The names by which operators set log levels. A *logger* is `helix_server::MODULE`, whichever crate has that module,
-//! so that a filter outlasts moves of the code. A log line shows its *target*: the module's path in its crate.
+//! The names by which operators set log levels. A *logger* is `helix_server::MODULE`, whichever crate has
+//! that module, so that a filter outlasts moves of the code. A log line shows its *target*: the module's path
+//! in its crate.
 
 const SERVER: &str = "helix_server";
 
@@ -50,7 +51,8 @@ pub(crate) fn targets_of(logger: &str) -> Vec<String> {
     MODULES.iter().filter_map(target_of).collect()
 }
 
-/// The loggers that a name in a filter stands for. It may be a target that was copied from the log, or a crate.
+/// The loggers that a name in a filter stands for. It may be a target that was copied from the log, or a
+/// crate.
 pub(crate) fn loggers_of(name: &str) -> Vec<String> {
     let logger_of = |(logger, target): &(&str, &str)| match below(name, target) {
         Some(rest) => Some(format!("{logger}{rest}")),

@@ -11,7 +11,8 @@ use tracing_subscriber::layer::SubscriberExt;
 
 use crate::config::{LogFormat, ServerConfig, effective};
 
-/// The target of the lines about administrative changes. Operators filter by it, so it follows no move of the code.
+/// The target of the lines about administrative changes. Operators filter by it, so it follows no move of the
+/// code.
 pub const AUDIT: &str = "helix_server::api::audit";
 /// With so many unwritten lines, those who log wait. None is dropped, because some are the audit trail.
 const QUEUED_LINES: usize = 8192;

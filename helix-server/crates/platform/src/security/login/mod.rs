@@ -1,4 +1,5 @@
-//! SASL: its mechanisms and their users. This file has a login, as a state machine over the messages of the client.
+//! SASL: its mechanisms and their users. This file has a login, as a state machine over the messages of the
+//! client.
 
 pub mod jwks;
 pub mod oauth;

@@ -1,7 +1,7 @@
 //! Decides how groups without a majority continue (`rules`, `takeover_rules`), and records it.
 //!
-//! This file has what recoveries leave for the cluster to finish, from level 26 on: losses, missing replicas, and
-//! the hold on retention.
+//! This file has what recoveries leave for the cluster to finish, from level 26 on: losses, missing replicas,
+//! and the hold on retention.
 
 mod changes;
 pub mod rules;

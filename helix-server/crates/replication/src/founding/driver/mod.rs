@@ -74,8 +74,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Founds a cluster with the other nodes of `--peers`, or finds the one that this disk belongs to. Returns
-    /// once the cluster exists, however long that takes, and logs what it waits for. May be dropped at any point.
+    /// Founds a cluster with the other nodes of `--peers`, or finds the one that this disk belongs to.
+    /// Returns once the cluster exists, however long that takes, and logs what it waits for. May be dropped
+    /// at any point.
     ///
     /// Blocks the thread while it stores a state: nothing else runs on the node yet.
     ///

@@ -49,7 +49,8 @@ impl Shard {
         let group = view.group;
         let is_current = self.context.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
         let applied = self.replicas.get(group).map_or(Index::ZERO, |replica| replica.applied());
-        // Entries after the last applied one have no records, or they would not lie before the first kept one.
+        // Entries after the last applied one have no records, or they would not lie before the first kept
+        // one.
         let start =
             first_kept.map_or_else(Default::default, |(index, offset)| (index.prev().min(applied), offset));
         let before = view.clean_section();

@@ -1,4 +1,5 @@
-//! Tracks which cleaned segments the snapshots in the WAL name. Only a segment that none names may be deleted.
+//! Tracks which cleaned segments the snapshots in the WAL name. Only a segment that none names may be
+//! deleted.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,8 +11,8 @@ use crate::shard::context::ShardContext;
 use crate::shard::log::checkpoint::stored_section;
 use crate::shard::log::entries::delete_cleaned_segments;
 
-/// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored. A group's
-/// entry outlasts its replica's record, until the deletion is durable.
+/// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored. A
+/// group's entry outlasts its replica's record, until the deletion is durable.
 #[derive(Default)]
 pub(crate) struct NamedSegments(HashMap<GroupId, BTreeSet<CleanedSegmentId>>);
 
@@ -28,8 +29,8 @@ impl NamedSegments {
         self.0.get(&group).is_some_and(|named| named.contains(&segment))
     }
 
-    /// A snapshot with this clean section is about to be written. Returns the cleaned segments that can go once it is
-    /// durable.
+    /// A snapshot with this clean section is about to be written. Returns the cleaned segments that can go
+    /// once it is durable.
     pub(crate) fn name(&mut self, group: GroupId, section: &CleanSection) -> Vec<CleanedSegmentId> {
         let now: BTreeSet<CleanedSegmentId> = section.segments.iter().map(|segment| segment.id).collect();
         if now.is_empty() && !self.0.contains_key(&group) {

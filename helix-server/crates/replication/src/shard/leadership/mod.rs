@@ -1,4 +1,5 @@
-//! Leadership of groups: announces it to clients and the cluster, confirms it, and hands it over (`hand_over`).
+//! Leadership of groups: announces it to clients and the cluster, confirms it, and hands it over
+//! (`hand_over`).
 
 pub(super) mod announcer;
 mod hand_over;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use helix_raft::{Bucket, ReplicaId};
 
-/// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can bear.
+/// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can
+/// bear.
 #[derive(Default)]
 pub(crate) struct WakeLimit {
     next_tick: BTreeMap<(ReplicaId, Bucket), u64>,

@@ -14,7 +14,7 @@ use super::entries::snapshot_record;
 use crate::controller::commands::METADATA_GROUP;
 use crate::partition::compaction::clean_section::CleanSection;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{LogStartMessage, ShardMessage};
 use crate::shard::replicas::replica::Machine;
 
 /// By default the metadata's log keeps up to 16,384 entries, ...
@@ -132,9 +132,9 @@ impl Shard {
         let records = vec![snapshot_record(group, snapshot), checkpoint_record(group, replica, &checkpoint)];
         tracing::info!(%index, "trimming the log of the metadata");
         let shards = self.context.shards.clone();
+        let recorded = LogStartMessage::Recorded { index, term, obsolete: Vec::new() };
         self.context.dir(group).append(records, Durability::Synced, move |result| match result {
-            Ok(()) => shards
-                .send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete: Vec::new() }),
+            Ok(()) => shards.send(group, ShardMessage::LogStart(group, recorded)),
             Err(error) => tracing::warn!(%error, "the log of the metadata was not trimmed"),
         });
     }

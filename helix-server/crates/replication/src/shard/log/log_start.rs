@@ -10,10 +10,24 @@ use super::checkpoint::{checkpoint_record, snapshot_with_section};
 use crate::partition::compaction::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::reader::limits;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::{SectionMessage, ShardMessage};
+use crate::shard::mailbox::{LogStartMessage, SectionMessage, ShardMessage};
 use crate::shard::replicas::replica::Replica;
 
 impl Shard {
+    pub(crate) fn on_log_start_message(&mut self, group: GroupId, message: LogStartMessage) {
+        match message {
+            LogStartMessage::DeleteRecords(request) => self.on_delete_records(group, request),
+            LogStartMessage::Advance { log_start } => self.advance_log_start(group, log_start),
+            LogStartMessage::OfLeader { epoch, log_start } => self.follow_log_start(group, epoch, log_start),
+            LogStartMessage::FirstKeptFound { generation, index, base_offset } => {
+                self.on_first_kept_found(group, generation, index, base_offset);
+            }
+            LogStartMessage::Recorded { index, term, obsolete } => {
+                self.on_log_start_recorded(group, index, term, &obsolete);
+            }
+        }
+    }
+
     /// No record below `log_start` is needed here. Finds the first entry to keep, on a blocking thread. That
     /// is at most the one after the last applied entry, because later entries may still be replaced.
     pub(crate) fn move_log_start(&self, group: GroupId, replica: &Replica, log_start: i64) {
@@ -26,7 +40,8 @@ impl Shard {
             match limits::first_kept(&wal, group, log_start) {
                 Ok(Some(found)) => {
                     let (index, base_offset) = found.min((applied.next(), next_offset));
-                    shards.send(group, ShardMessage::FirstKeptFound { group, generation, index, base_offset });
+                    let found = LogStartMessage::FirstKeptFound { generation, index, base_offset };
+shards.send(group, ShardMessage::LogStart(group, found));
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -38,7 +53,7 @@ impl Shard {
     }
 
     /// Lets the WAL reclaim the entries and cleaned segments before the first entry that is kept.
-    pub(crate) fn on_first_kept_found(
+    fn on_first_kept_found(
         &mut self,
         group: GroupId,
         generation: u64,
@@ -129,7 +144,10 @@ impl Shard {
         let shards = self.context.shards.clone();
         let durability = if has_cleaned_segments { Durability::Synced } else { Durability::PageCache };
         self.context.dir(group).append(records, durability, move |result| match result {
-            Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete }),
+            Ok(()) => {
+                let recorded = LogStartMessage::Recorded { index, term, obsolete };
+                shards.send(group, ShardMessage::LogStart(group, recorded));
+            }
             Err(error) => {
                 warn!(%group, %error, "the new start of a log was not recorded");
                 if is_repeated {
@@ -141,7 +159,7 @@ impl Shard {
     }
 
     /// The WAL has stored what [`Self::write_start`] wrote.
-    pub(crate) fn on_log_start_recorded(
+    fn on_log_start_recorded(
         &mut self,
         group: GroupId,
         index: Index,

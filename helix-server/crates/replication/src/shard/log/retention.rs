@@ -1,4 +1,5 @@
-//! Deletes records for retention and for clients, and expires idle producers. The leader decides for all replicas.
+//! Deletes records for retention and for clients, and expires idle producers. The leader decides for all
+//! replicas.
 
 use std::sync::Arc;
 

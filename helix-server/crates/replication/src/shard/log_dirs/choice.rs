@@ -46,8 +46,8 @@ impl<'a> DirChoice<'a> {
         self.record(DirChange::Assigned, self.requested().unwrap_or_else(|| self.best()));
     }
 
-    /// A replica that has left this node before may return to a directory that takes no new replicas. It then moves
-    /// on to another one.
+    /// A replica that has left this node before may return to a directory that takes no new replicas. It then
+    /// moves on to another one.
     pub(crate) fn avoid_cordoned(&self) {
         let (dirs, dir) = (&self.context.dirs, self.context.dir(self.group));
         let is_unwelcome = !dirs.is_single()

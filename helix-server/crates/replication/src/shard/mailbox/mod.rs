@@ -77,8 +77,6 @@ pub enum ShardMessage {
     RelaxationRecorded,
     /// A committed command deleted a group.
     DeleteGroup(GroupId),
-    /// The stored snapshot or checkpoint of a group is unreadable.
-    StateDamaged(GroupId),
     /// The WAL has stored entries up to these positions, with this durability.
     Stored { positions: Positions, durability: Durability },
     /// The WAL did not store entries of a group, nor anything of that group that was handed to the WAL after
@@ -112,29 +110,14 @@ pub enum ShardMessage {
     /// This node and that of `replica` disagree about the leaders of groups in a bucket: wake the groups that
     /// both have.
     Wake { replica: ReplicaId, bucket: Bucket },
-    /// A client deletes the records of a partition below an offset.
-    DeleteRecords { group: GroupId, request: LogStartRequest },
-    /// Retention moves the log start of a group that this node leads to this offset.
-    AdvanceLogStart { group: GroupId, log_start: i64 },
-    /// The epoch and the log start of a group's leader, for a follower with a full disk.
-    LeaderLogStart(GroupId, i32, i64),
-    /// The first entry of a group that is kept once its log start has moved, and that entry's offset.
-    FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
-    /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` cleaned segments.
-    LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<CleanedSegmentId> },
+    /// Concerns the start of a partition's log.
+    LogStart(GroupId, LogStartMessage),
     /// Concerns the clean section of a compacted partition.
     CleanSection(GroupId, SectionMessage),
     /// Concerns this replica of a tiered partition.
     Tier(Arc<PartitionView>, TierMessage),
-    /// Damaged entries of a group have been repaired.
-    Repaired { group: GroupId },
-    /// No reachable node has the damaged entry of a group at this index. These nodes have said so.
-    NotRepaired { group: GroupId, index: Index, lacking: Vec<NodeId> },
-    /// An operator lets a replica give up its log from the damaged entry at this index on.
-    CutLog(GroupId, Index),
-    /// The node's state file records that a group's log is suspect. The log is to be reset, or truncated
-    /// before a damaged entry.
-    MarkedRecovering { group: GroupId },
+    /// Concerns damage in the log of a group.
+    Damage(GroupId, DamageMessage),
     /// The log of a group that is being reset has been deleted, and its term and vote are stored.
     LogDeleted { group: GroupId },
     /// A WAL segment with entries of these groups was sealed: write checkpoints of them.
@@ -170,6 +153,37 @@ pub enum ShardMessage {
     HandOver { done: oneshot::Sender<()> },
     /// Write checkpoints of all groups and stop. `done` is signalled once they are in the WAL.
     Stop { done: oneshot::Sender<()> },
+}
+
+/// What a shard is told about the start of a partition's log.
+#[derive(Debug)]
+pub enum LogStartMessage {
+    /// A client deletes the records below an offset.
+    DeleteRecords(LogStartRequest),
+    /// Retention moves the log start of a partition that this node leads to this offset.
+    Advance { log_start: i64 },
+    /// The leader's epoch and log start, for a follower with a full disk.
+    OfLeader { epoch: i32, log_start: i64 },
+    /// The first entry that is kept once the log start has moved, and that entry's offset.
+    FirstKeptFound { generation: u64, index: Index, base_offset: Offset },
+    /// The WAL has stored the snapshot that begins the log. It lacks the `obsolete` cleaned segments.
+    Recorded { index: Index, term: Term, obsolete: Vec<CleanedSegmentId> },
+}
+
+/// What a shard is told about damage in the log of a group.
+#[derive(Debug)]
+pub enum DamageMessage {
+    /// The stored snapshot or checkpoint is unreadable.
+    StateUnreadable,
+    /// The damaged entries have been repaired.
+    Repaired,
+    /// No reachable node has the damaged entry at this index. The `lacking` nodes have said so.
+    NotRepaired { index: Index, lacking: Vec<NodeId> },
+    /// An operator lets the replica give up its log from the damaged entry at this index on.
+    CutLog(Index),
+    /// The node's state file records that the log is suspect. The log is to be reset, or truncated before a
+    /// damaged entry.
+    MarkedRecovering,
 }
 
 /// What a shard is told about moves. It ignores the groups of other shards.
@@ -447,7 +461,7 @@ impl Shards {
 
     /// Deletes the records of a partition below an offset, for a client.
     pub fn delete_records(&self, group: GroupId, request: LogStartRequest) {
-        self.send(group, ShardMessage::DeleteRecords { group, request });
+        self.send(group, ShardMessage::LogStart(group, LogStartMessage::DeleteRecords(request)));
     }
 
     /// Proposes a metadata command on this node. Returns when it has been applied, or when this node turns
@@ -565,7 +579,7 @@ impl Shards {
 
     /// Moves the log start of a group that this node leads to this offset.
     pub fn retire(&self, group: GroupId, log_start: i64) {
-        self.send(group, ShardMessage::AdvanceLogStart { group, log_start });
+        self.send(group, ShardMessage::LogStart(group, LogStartMessage::Advance { log_start }));
     }
 
     /// Changes the clean section of a replica; see `Shard::change_clean_section`.
@@ -664,17 +678,17 @@ impl Shards {
     }
 
     pub fn state_damaged(&self, group: GroupId) {
-        self.send(group, ShardMessage::StateDamaged(group));
+        self.send(group, ShardMessage::Damage(group, DamageMessage::StateUnreadable));
     }
 
     /// Damaged entries of a group have been repaired.
     pub fn repaired(&self, group: GroupId) {
-        self.send(group, ShardMessage::Repaired { group });
+        self.send(group, ShardMessage::Damage(group, DamageMessage::Repaired));
     }
 
     /// No reachable node has a damaged entry. A node that is down may still have it.
     pub(crate) fn not_repaired(&self, group: GroupId, index: Index, lacking: Vec<NodeId>) {
-        self.send(group, ShardMessage::NotRepaired { group, index, lacking });
+        self.send(group, ShardMessage::Damage(group, DamageMessage::NotRepaired { index, lacking }));
     }
 
     /// The status of these groups, or of all. With `force`, groups without a leader start elections.

@@ -17,8 +17,8 @@ impl Attempt {
     pub(crate) const NEW: Self =
         Self { stage: Stage::Queued, aimed_after: Index::ZERO, confirmed_in: Term::ZERO };
 
-    /// The target or the leader is new. Only an entry after `last_index` shows that this replica has led the group to
-    /// the target: it may have been deposed long ago.
+    /// The target or the leader is new. Only an entry after `last_index` shows that this replica has led the
+    /// group to the target: it may have been deposed long ago.
     pub(super) fn restart(&mut self, last_index: Index) {
         self.stage = Stage::Queued;
         self.aimed_after = last_index;
@@ -29,7 +29,8 @@ impl Attempt {
         self.confirmed_in = term;
     }
 
-    /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a move.
+    /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a
+    /// move.
     pub(super) fn is_confirmed(&self, term: Term) -> bool {
         self.confirmed_in == term || planted("old-image-steers")
     }

@@ -94,8 +94,8 @@ impl Shard {
         }
     }
 
-    /// A recovering replica may have lost synced entries, even those which show that it was alone. So it gives
-    /// no vote. A partner that has everything gets the metadata's vote instead.
+    /// A recovering replica may have lost synced entries, even those which show that it was alone. So it
+    /// gives no vote. A partner that has everything gets the metadata's vote instead.
     pub(crate) fn note_damage(&mut self, group: GroupId) {
         self.list_pairs();
         let is_pair = group != METADATA_GROUP && self.replicas.targets(group).len() == 2;

@@ -17,8 +17,8 @@ pub(crate) struct Pairs {
 }
 
 impl Pairs {
-    /// Follows a new image, at the cost of what has changed in it. Returns the groups whose leaders must look at their
-    /// ISR again: a lone leader must learn at once that the setting is off.
+    /// Follows a new image, at the cost of what has changed in it. Returns the groups whose leaders must look
+    /// at their ISR again: a lone leader must learn at once that the setting is off.
     pub(super) fn update(
         &mut self,
         image: Arc<ClusterImage>,

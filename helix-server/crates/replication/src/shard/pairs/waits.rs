@@ -42,7 +42,8 @@ impl Waits {
         self.stuck.keys().copied()
     }
 
-    /// From now on just these pairs wait, each with the ticks for which it should. Returns whether one is due.
+    /// From now on just these pairs wait, each with the ticks for which it should. Returns whether one is
+    /// due.
     pub(super) fn set_stuck(&mut self, waiting: &[(GroupId, u64)], now_tick: u64) -> bool {
         let since = |group| self.stuck.get(&group).copied().unwrap_or(now_tick);
         self.stuck = waiting.iter().map(|&(group, _)| (group, since(group))).collect();

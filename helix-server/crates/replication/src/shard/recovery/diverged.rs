@@ -61,8 +61,8 @@ impl Shard {
         }
     }
 
-    /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be the
-    /// last ones, and those of topics that it does not know.
+    /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be
+    /// the last ones, and those of topics that it does not know.
     pub(crate) fn sole_replicas(&self) -> Vec<DivergedFile> {
         let is_needed = |it: &Membership| {
             it.lone_voter().is_some() || (it.voters.len() <= 2 && it.voters.contains(&self.context.me))

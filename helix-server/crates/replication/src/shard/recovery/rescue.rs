@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::diverged_file::DivergedFile;
 use crate::shard::context::ShardContext;
-use crate::shard::mailbox::{MoveMessage, ShardMessage};
+use crate::shard::mailbox::{DamageMessage, MoveMessage, ShardMessage};
 
 /// The pause after a file could not be written.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -38,7 +38,8 @@ impl Rescue {
         });
     }
 
-    /// Prepares to drop a damaged log, or its part `after` an entry. What may be the only copy goes to a file.
+    /// Prepares to drop a damaged log, or its part `after` an entry. What may be the only copy goes to a
+    /// file.
     pub(crate) fn give_up(
         &self,
         context: &ShardContext,
@@ -72,7 +73,8 @@ pub(crate) fn diverged_file(context: &ShardContext, group: GroupId) -> DivergedF
 /// once that is durable.
 pub(crate) fn mark_suspect(context: &ShardContext, group: GroupId) {
     let shards = context.shards.clone();
-    let recorded = Box::new(move || shards.send(group, ShardMessage::MarkedRecovering { group }));
+    let recorded =
+        Box::new(move || shards.send(group, ShardMessage::Damage(group, DamageMessage::MarkedRecovering)));
     if context.findings.send(SuspectLogUpdate::Suspect { group, recorded }).is_err() {
         warn!(%group, "the node is stopping; the replica opens at its next start");
     }

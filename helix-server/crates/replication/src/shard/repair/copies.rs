@@ -52,8 +52,8 @@ impl Copies<'_> {
             && self.leader().is_none_or(|it| it == self.context.me || !peers.is_present(it))
     }
 
-    /// Whether a damaged log has this replica as its only voter, but may have lost the entries that added others. Only
-    /// metadata that `is_current` can rule that out.
+    /// Whether a damaged log has this replica as its only voter, but may have lost the entries that added
+    /// others. Only metadata that `is_current` can rule that out.
     pub(crate) fn may_have_gained_voters(&self, is_current: bool) -> bool {
         self.group != METADATA_GROUP
             && !(is_current && self.is_only_replica())

@@ -1,7 +1,7 @@
 //! Decides what a replica may give up when no node can repair its log. Pure.
 //!
-//! Cutting its log loses nothing if another replica leads. Otherwise it may be the only copy of later entries, so it
-//! stays whole until every other replica has said that it lacks the damaged one.
+//! Cutting its log loses nothing if another replica leads. Otherwise it may be the only copy of later
+//! entries, so it stays whole until every other replica has said that it lacks the damaged one.
 
 use helix_raft::{Index, Membership, ReplicaId, planted};
 
@@ -34,7 +34,8 @@ pub(super) fn may_cut(damage: Option<Damage>, answers: Answers) -> bool {
     answers.from_leader || (matches!(damage, Some(Damage::Entry(_))) && have_all_answered)
 }
 
-/// Whether a replica is the only voter of its group. The lone one of a pair is not meant: its partner has voted too.
+/// Whether a replica is the only voter of its group. The lone one of a pair is not meant: its partner has
+/// voted too.
 pub(crate) fn votes_alone(members: &Membership, me: ReplicaId) -> bool {
     members.is_sole_voter(me) && members.lone_voter().is_none()
 }

@@ -279,7 +279,8 @@ fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, Str
     match context.loaded_votes.of(group) {
         StoredVote::Promised(state) => Ok(state),
         StoredVote::Nothing => Ok(HardState::default()),
-        // The replica may have voted in a later term. Voting again as the same replica could elect two leaders.
+        // The replica may have voted in a later term. Voting again as the same replica could elect two
+        // leaders.
         StoredVote::Unknown => Err(format!(
             "the votes file does not show how this replica has voted, so it must not vote again \
              under its replica id; give the node a new data directory. {REFUSED_DIRECTORY_ADVICE}"

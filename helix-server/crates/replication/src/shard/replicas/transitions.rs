@@ -1,4 +1,5 @@
-//! Takes replicas from one state to the next, as `shard/replicas/life_cycle/mod.rs` decides, and starts the effects.
+//! Takes replicas from one state to the next, as `shard/replicas/life_cycle/mod.rs` decides, and starts the
+//! effects.
 
 use helix_raft::{GroupId, Role, RoleChange};
 

@@ -13,8 +13,8 @@ use crate::client::topics::Topic;
 use crate::commands::failure::Failure;
 use crate::commands::node::moving;
 
-/// The topic once none of its partitions moves. The cluster begins moves by itself, and a moving partition lists
-/// its old and its new replicas.
+/// The topic once none of its partitions moves. The cluster begins moves by itself, and a moving partition
+/// lists its old and its new replicas.
 pub(super) async fn await_settled(cluster: &mut Cluster, name: &str) -> Result<Vec<Topic>, Failure> {
     let has_arrived =
         async |cluster: &mut Cluster, _: Option<&MoveReport>| Ok(cluster.moving(name).await? == 0);
