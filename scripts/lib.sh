@@ -181,7 +181,7 @@ build_server() {
     server=${HELIX_SERVER_BIN:-$release_server}
     if [ -z "${HELIX_SERVER_BIN:-}" ]; then
         need_server_build
-        announce_build "$server" 17 4500 "With --quick, scripts/run and scripts/cluster start need less than half of it."
+        announce_build "$server" 22 4700 "With --quick, scripts/run and scripts/cluster start need less than half of it."
         (cd "$root" && cargo build --release --package helix-server --bin helix-server)
     fi
     [ -x "$server" ] || fail "there is no $server"
@@ -220,7 +220,7 @@ build_quick_server() {
     [ -z "${HELIX_SERVER_BIN:-}" ] || { build_server && return; }
     server=$quick_server
     need_server_build
-    announce_build "$server" 7 3000
+    announce_build "$server" 8 3000
     # Incremental state would cost memory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/quick \
         cargo_build --bin helix-server "${without_assertions[@]}" "$optimised_wal"
