@@ -211,6 +211,11 @@ pub(crate) fn looks_like_header(bytes: &[u8]) -> bool {
     bytes.len() >= FRAME_HEADER_BYTES && bytes[15] == FRAME_MARK && (1..=5).contains(&bytes[12])
 }
 
+/// False if no header begins anywhere in these bytes. Much quicker than a look at each position.
+pub(crate) fn may_have_header(bytes: &[u8]) -> bool {
+    bytes.contains(&FRAME_MARK)
+}
+
 /// Size of a frame with such a payload: header, payload and padding.
 pub(crate) fn frame_bytes(payload_len: u32) -> u64 {
     (FRAME_HEADER_BYTES as u64 + u64::from(payload_len)).next_multiple_of(FRAME_ALIGNMENT)

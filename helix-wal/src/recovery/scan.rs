@@ -5,7 +5,7 @@ use std::io;
 use crate::disk::DiskFile;
 use crate::format::footer::{Directory, Footer};
 use crate::format::frame::{
-    FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes, looks_like_header,
+    FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes, looks_like_header, may_have_header,
 };
 use crate::format::segment::{HeaderFound, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
 use crate::format::segment_index::SegmentIndex;
@@ -111,18 +111,19 @@ fn next_header(
         if bytes.len() < FRAME_HEADER_BYTES {
             break;
         }
-        let mut at = 0;
-        while at + FRAME_HEADER_BYTES <= bytes.len() {
-            if looks_like_header(&bytes[at..]) {
+        let last_start = bytes.len() - FRAME_HEADER_BYTES;
+        let starts = (0..=last_start).step_by(FRAME_ALIGNMENT as usize);
+        // After a crash, megabytes of zeros may follow the last frame.
+        if may_have_header(bytes) {
+            for at in starts.filter(|at| looks_like_header(&bytes[*at..])) {
                 let here = position + at as u64;
                 let header = FrameHeader::decode(&bytes[at..], &segment.seed, here);
                 if let Some(header) = header.filter(|header| fits(header, here, file_bytes)) {
                     return Ok(Some((here, header)));
                 }
             }
-            at += FRAME_ALIGNMENT as usize;
         }
-        position += at as u64;
+        position += (last_start as u64 + 1).next_multiple_of(FRAME_ALIGNMENT);
     }
     Ok(None)
 }
