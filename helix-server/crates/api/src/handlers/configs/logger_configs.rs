@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use helix_broker::broker::Broker;
+use helix_platform::config::value::loggers::loggers_of;
 use helix_platform::ops::logging::{AUDIT, levels};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
@@ -93,7 +94,8 @@ fn check(
     requested: RequestedChange,
 ) -> Result<LevelChange, ApiError> {
     let RequestedChange { name, operation, value } = requested;
-    let module = name.replace('.', "::");
+    // A crate may stand for several loggers, and is then no logger.
+    let [module] = loggers_of(&name).try_into().unwrap_or_else(|_| [name.clone()]);
     match operation {
         Operation::Append | Operation::Subtract => {
             Err(invalid_request("a log level is no list: only SET and DELETE are allowed for BROKER_LOGGER"))
@@ -143,6 +145,8 @@ mod tests {
         let (invalid_config, invalid_request) = (Err(40), Err(42));
         assert_eq!(checked(NET, Operation::Set, "DEBUG"), Ok(Some(LevelFilter::DEBUG)));
         assert_eq!(checked(NET, Operation::Set, "FATAL"), Ok(Some(LevelFilter::ERROR)));
+        assert_eq!(checked("helix_api::net", Operation::Delete, ""), Ok(None));
+        assert_eq!(checked("helix_api", Operation::Delete, ""), invalid_config);
         assert_eq!(checked(NET, Operation::Set, "debug"), invalid_config);
         assert_eq!(checked("helix_server.nte", Operation::Set, "DEBUG"), invalid_config);
         assert_eq!(checked("helix_server.nte", Operation::Delete, ""), invalid_config);

@@ -52,14 +52,15 @@ pub(crate) fn targets_of(logger: &str) -> Vec<String> {
 }
 
 /// The loggers that a name in a filter stands for. It may be a target that was copied from the log, or a
-/// crate.
-pub(crate) fn loggers_of(name: &str) -> Vec<String> {
+/// crate, and may have dots as in Kafka.
+pub fn loggers_of(name: &str) -> Vec<String> {
+    let name = &name.replace('.', "::");
     let logger_of = |(logger, target): &(&str, &str)| match below(name, target) {
         Some(rest) => Some(format!("{logger}{rest}")),
         None => below(target, name).map(|_| (*logger).to_owned()),
     };
     let loggers = Vec::from_iter(MODULES.iter().filter_map(logger_of));
-    if loggers.is_empty() { vec![name.to_owned()] } else { loggers }
+    if loggers.is_empty() { vec![name.clone()] } else { loggers }
 }
 
 /// The rest of a path that is `module`, or lies in it.
@@ -81,6 +82,7 @@ mod tests {
             assert_eq!(targets_of(logger), [target]);
             assert_eq!(loggers_of(target), [logger]);
         }
+        assert_eq!(loggers_of("helix_server.net"), ["helix_server::net"]);
         assert_eq!(loggers_of("helix_api"), ["helix_server::api", "helix_server::net"]);
         assert_eq!(targets_of("helix_server::coord"), ["helix_broker::coordinator"]);
         for unchanged in ["helix_server::node", "helix_server::network", "helix_wal", "helix"] {

@@ -4,7 +4,7 @@ pub(super) mod address;
 pub(super) mod host_names;
 pub mod kind;
 pub(crate) mod log_filter;
-pub(crate) mod loggers;
+pub mod loggers;
 pub(super) mod registry_url;
 pub mod units;
 
