@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use helix_platform::ops::reports::mirror_fields::{LOGINS_TAG, Logins, is_tagged, tagged};
 use helix_platform::security::login::users::IN_JAAS;
+use helix_platform::security::login::users::StoredUsers;
 use helix_platform::versioned;
-use helix_replication::controller::access::StoredUsers;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn each_named_user_gets_one_result_and_no_name_means_all() {
         let credential = ScramCredential::of_password(ScramHash::Sha512, "p", vec![1; 24], 4096);
-        let known: StoredUsers = [("alice".to_owned(), vec![credential])].into();
+        let known = StoredUsers::from_iter([("alice".to_owned(), vec![credential])]);
         let codes = |names: &[&'static str]| {
             let user = |name: &&'static str| UserName::default().with_name(StrBytes::from_static_str(name));
             let users = Some(names.iter().map(user).collect());

@@ -31,7 +31,7 @@ fn users_of(passwords: &Passwords) -> Users {
             ((name, ..), credential) => stored.entry(name.to_owned()).or_default().push(credential),
         }
     }
-    Users::parse("users".as_ref(), &lines.join("\n")).unwrap().and(&Arc::new(stored))
+    Users::parse("users".as_ref(), &lines.join("\n")).unwrap().and(&Arc::new(stored.into_iter().collect()))
 }
 
 /// The password that counts for a user with this mechanism.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io};
 
 use arc_swap::ArcSwap;
+use rpds::RedBlackTreeMapSync;
 use thiserror::Error;
 
 use super::scram::{CredentialError, MIN_ITERATIONS, ScramCredential, ScramHash};
@@ -53,7 +54,10 @@ pub enum UsersError {
 }
 
 /// The credentials of users, by name.
-pub type Credentials = BTreeMap<String, Vec<ScramCredential>>;
+type Credentials = BTreeMap<String, Vec<ScramCredential>>;
+/// The credentials that the cluster stores, by name. A user has at least one, and at most one for each hash
+/// function. Copies share their entries, so the cost of a change doesn't follow the number of users.
+pub type StoredUsers = RedBlackTreeMapSync<String, Vec<ScramCredential>>;
 
 /// The users of `sasl.jaas.config`. As in Kafka, each counts only for PLAIN on its own listener.
 #[derive(Clone, Default)]
@@ -75,7 +79,7 @@ impl fmt::Debug for PlainUsers {
 pub struct Users {
     file: Arc<Credentials>,
     plain: PlainUsers,
-    stored: Arc<Credentials>,
+    stored: Arc<StoredUsers>,
     secret: SaltSecret,
 }
 
@@ -107,7 +111,7 @@ pub struct ProvenUser {
 
 impl fmt::Debug for Users {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} users in the file, {} stored", self.file.len(), self.stored.len())
+        write!(f, "{} users in the file, {} stored", self.file.len(), self.stored.size())
     }
 }
 
@@ -132,7 +136,7 @@ impl Users {
 
     /// These users and those that the cluster stores.
     #[must_use]
-    pub fn and(&self, stored: &Arc<Credentials>) -> Self {
+    pub fn and(&self, stored: &Arc<StoredUsers>) -> Self {
         Self { stored: Arc::clone(stored), ..self.clone() }
     }
 
@@ -190,11 +194,12 @@ impl Users {
 
     /// Whether this is the password of the user. Takes some milliseconds, for unknown users too.
     pub(super) fn has_password(&self, name: &str, password: &str) -> bool {
-        let sources = [&self.file, &self.plain.of_listener, &self.stored];
-        let usual = sources.iter().flat_map(|users| users.values()).find_map(|known| known.last());
+        let (file, plain, stored) = (&self.file, &self.plain.of_listener, &self.stored);
+        let usual = file.values().chain(plain.values()).chain(stored.values()).find_map(|known| known.last());
         let hash = usual.map_or(ScramHash::Sha512, |credential| credential.hash);
         let StandIn { salt, iterations } = self.stand_in(name, hash);
-        match sources.iter().find_map(|users| users.get(name)).and_then(|known| known.last()) {
+        let known = file.get(name).or_else(|| plain.get(name)).or_else(|| stored.get(name));
+        match known.and_then(|known| known.last()) {
             Some(credential) => credential.is_of(password),
             None => {
                 std::hint::black_box(hash.salted(password, &salt, iterations));

@@ -6,6 +6,7 @@ pub mod meters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::acl::host;
@@ -142,15 +143,15 @@ impl QuotaEntity {
     }
 }
 
-type Quotas = BTreeMap<QuotaEntity, BTreeMap<QuotaKey, Rate>>;
+type Quotas = RedBlackTreeMapSync<QuotaEntity, BTreeMap<QuotaKey, Rate>>;
 
-/// All quotas.
+/// All quotas. Copies share their entries, so the cost of a change doesn't follow their number.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Quotas", into = "Quotas")]
 pub struct QuotaTable {
     all: Quotas,
     /// The entities that spell each address.
-    by_address: BTreeMap<IpAddr, BTreeSet<QuotaEntity>>,
+    by_address: RedBlackTreeMapSync<IpAddr, BTreeSet<QuotaEntity>>,
 }
 
 impl From<Quotas> for QuotaTable {
@@ -159,7 +160,7 @@ impl From<Quotas> for QuotaTable {
         for (address, entity) in all.keys().filter_map(|entity| Some((entity.address()?, entity))) {
             by_address.entry(address).or_default().insert(entity.clone());
         }
-        Self { all, by_address }
+        Self { by_address: by_address.into_iter().collect(), all }
     }
 }
 
@@ -192,7 +193,7 @@ impl QuotaTable {
 
     /// Changes the quotas of an entity.
     pub fn alter(&mut self, change: QuotaChange) {
-        let values = self.all.entry(change.entity.clone()).or_default();
+        let mut values = self.all.get(&change.entity).cloned().unwrap_or_default();
         for (key, value) in change.values {
             match value {
                 Some(rate) => drop(values.insert(key, rate)),
@@ -201,17 +202,21 @@ impl QuotaTable {
         }
         let is_gone = values.is_empty();
         if is_gone {
-            self.all.remove(&change.entity);
+            self.all.remove_mut(&change.entity);
+        } else {
+            self.all.insert_mut(change.entity.clone(), values);
         }
         let Some(address) = change.entity.address() else { return };
-        let spellings = self.by_address.entry(address).or_default();
+        let mut spellings = self.by_address.get(&address).cloned().unwrap_or_default();
         if is_gone {
             spellings.remove(&change.entity);
         } else {
             spellings.insert(change.entity);
         }
         if spellings.is_empty() {
-            self.by_address.remove(&address);
+            self.by_address.remove_mut(&address);
+        } else {
+            self.by_address.insert_mut(address, spellings);
         }
     }
 

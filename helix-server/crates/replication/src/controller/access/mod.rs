@@ -2,15 +2,12 @@
 
 pub mod bans;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_platform::security::acl::{Acl, AclTable, Permission, host};
 use helix_platform::security::login::scram::{ScramCredential, ScramHash};
+use helix_platform::security::login::users::StoredUsers;
 use serde::{Deserialize, Serialize};
-
-/// The credentials of users, by name. A user has at most one for each hash function, and at least one.
-pub type StoredUsers = BTreeMap<String, Vec<ScramCredential>>;
 
 /// Users and their rights. Images share them until they change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,13 +42,15 @@ impl Access {
     pub(super) fn alter_user(&mut self, change: UserChange) {
         let UserChange { name, removed, mut set } = change;
         let users = Arc::make_mut(&mut self.users);
-        let known = users.entry(name.clone()).or_default();
-        set.iter_mut().for_each(|new| new.succeed(known));
+        let mut known = users.get(&name).cloned().unwrap_or_default();
+        set.iter_mut().for_each(|new| new.succeed(&known));
         let is_replaced = |one: &ScramCredential| set.iter().any(|new| new.hash == one.hash);
         known.retain(|one| !removed.contains(&one.hash) && !is_replaced(one));
         known.extend(set);
         if known.is_empty() {
-            users.remove(&name);
+            users.remove_mut(&name);
+        } else {
+            users.insert_mut(name, known);
         }
     }
 
