@@ -1,5 +1,6 @@
 //! Tests the requests with which tools show and change the state of a cluster.
 
+use helix_platform::ops::reports::transactions::ONLY_OPEN_TAG;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
@@ -58,6 +59,10 @@ async fn tools_can_show_the_state_of_a_cluster() {
     let partitions = &response.topics[0].partitions;
     let producer = &partitions[0].active_producers[0];
     assert_eq!((producer.producer_id.0, producer.last_sequence, producer.producer_epoch), (77, 0, 0));
+    let only_open = request.with_unknown_tagged_field(ONLY_OPEN_TAG, Bytes::new());
+    let open: DescribeProducersResponse =
+        call(&mut client.connection, ApiKey::DescribeProducers, 0, &only_open).await;
+    assert_eq!(open.topics[0].partitions[0].active_producers, []);
     assert_eq!(partitions[1].error_code, 3);
 
     let request = DescribeLogDirsRequest::default().with_topics(None);

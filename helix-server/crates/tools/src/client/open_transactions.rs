@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use helix_broker::coordinator::transactions::fate::Fate;
-use helix_platform::ops::reports::transactions::FATE_TAG;
+use helix_platform::ops::reports::transactions::{FATE_TAG, ONLY_OPEN_TAG};
 use helix_platform::versioned;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -16,7 +16,7 @@ use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
 use super::topics::{Topic, TopicPartition};
 
-/// A response has all producers of each partition.
+/// A response of Apache Kafka has all producers of each partition.
 const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// A transaction that is open in a partition.
@@ -83,6 +83,7 @@ fn request(partitions: &[(&str, i32)], wants_fates: bool) -> DescribeProducersRe
         TopicRequest::default().with_name(topic_name(of_topic[0].0)).with_partition_indexes(numbers)
     });
     let mut request = DescribeProducersRequest::default().with_topics(topics.collect());
+    request.unknown_tagged_fields.insert(ONLY_OPEN_TAG, bytes::Bytes::new());
     request.unknown_tagged_fields.extend(wants_fates.then(|| (FATE_TAG, bytes::Bytes::new())));
     request
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use helix_broker::broker::Broker;
 use helix_broker::coordinator::TransactionCoordinators;
 use helix_broker::coordinator::transactions::hanging;
-use helix_platform::ops::reports::transactions::FATE_TAG;
+use helix_platform::ops::reports::transactions::{FATE_TAG, ONLY_OPEN_TAG};
 use helix_platform::ordered::CollectOrdered;
 use helix_platform::versioned;
 use helix_replication::partition::producers::ProducerBatch;
@@ -24,6 +24,14 @@ use crate::handlers::response::errors::ApiError;
 use crate::handlers::steering::forwarding::Forwarded;
 use crate::handlers::topics::names;
 
+/// What Helix's commands ask for beyond Kafka's request.
+#[derive(Clone, Copy)]
+struct Asked<'a> {
+    /// These coordinators add the fates of open transactions.
+    fates_from: Option<&'a TransactionCoordinators>,
+    only_open: bool,
+}
+
 pub(crate) async fn handle(
     context: &mut Context,
     mut request: DescribeProducersRequest,
@@ -34,7 +42,10 @@ pub(crate) async fn handle(
 async fn handle_here(context: &mut Context, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let Context { services, version, response_budget, .. } = context;
     let (broker, version) = (&*services.broker, *version);
-    let asked = request.unknown_tagged_fields.contains_key(&FATE_TAG).then_some(&*services.transactions);
+    let asked = Asked {
+        fates_from: request.unknown_tagged_fields.contains_key(&FATE_TAG).then_some(&*services.transactions),
+        only_open: request.unknown_tagged_fields.contains_key(&ONLY_OPEN_TAG),
+    };
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
@@ -56,13 +67,7 @@ async fn handle_here(context: &mut Context, request: DescribeProducersRequest) -
     DescribeProducersResponse::default().with_topics(topics)
 }
 
-/// With `asked`, those coordinators add the fates of open transactions.
-async fn answer(
-    broker: &Broker,
-    asked: Option<&TransactionCoordinators>,
-    topic: &TopicRequest,
-    number: i32,
-) -> PartitionResponse {
+async fn answer(broker: &Broker, asked: Asked<'_>, topic: &TopicRequest, number: i32) -> PartitionResponse {
     let response = PartitionResponse::default().with_partition_index(number);
     match describe(broker, asked, topic, number).await {
         Ok(producers) => response.with_active_producers(producers),
@@ -72,7 +77,7 @@ async fn answer(
 
 async fn describe(
     broker: &Broker,
-    asked: Option<&TransactionCoordinators>,
+    asked: Asked<'_>,
     topic: &TopicRequest,
     number: i32,
 ) -> Result<Vec<ProducerState>, ApiError> {
@@ -97,7 +102,10 @@ async fn describe(
     for (id, standing) in view.transactions().producers() {
         add_transactions(states.entry(*id).or_insert_with(|| unknown(*id)), standing);
     }
-    if let Some(coordinators) = asked {
+    if asked.only_open {
+        states.retain(|_, state| state.current_txn_start_offset >= 0);
+    }
+    if let Some(coordinators) = asked.fates_from {
         let fates = hanging::fates_in(coordinators, &view).await;
         for state in states.values_mut() {
             let fate = fates.get(&state.current_txn_start_offset);

@@ -77,6 +77,8 @@ pub const HOLDER_TAG: i32 = 0x4858;
 /// In DescribeProducers, asks what the coordinators know of each open transaction. A producer of the response
 /// has its `Fate`, unless a coordinator is missing.
 pub const FATE_TAG: i32 = 0x4858;
+/// In DescribeProducers, asks only for the producers with an open transaction. Other servers send all.
+pub const ONLY_OPEN_TAG: i32 = 0x4859;
 
 #[cfg(test)]
 mod tests {
