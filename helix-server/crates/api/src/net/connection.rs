@@ -10,6 +10,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ use kafka_protocol::messages::ApiKey;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
 use super::authentication::Authentication;
@@ -53,6 +54,10 @@ const MAX_PIPELINED: usize = 1024;
 const ALLOWANCE_BYTES: usize = BUFFER_BYTES;
 /// A connection reads no produce request while the unsent responses to earlier ones take more than this.
 const BACKLOG_BYTES: usize = 1 << 20;
+/// A connection that has sent nothing for this long gives its buffer back.
+const SHRINK_AFTER: Duration = Duration::from_secs(1);
+/// Stands for any longer `connections.max.idle.ms`, which might overflow the clock.
+const LONGEST_IDLE: Duration = Duration::from_hours(10 * 365 * 24);
 /// How long the connection may stop reading before a produce body. Clients send heartbeats on the same
 /// connection.
 const MAX_HOLD: Duration = Duration::from_secs(5);
@@ -273,14 +278,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let mut stop = self.stop.clone();
         let mut stopped = std::pin::pin!(when_woken(async move { _ = stop.wait_for(|stop| *stop).await }));
         loop {
-            if let Some(deadline) = Instant::now().checked_add(idle_limit) {
-                idle.as_mut().reset(deadline);
-            }
             let has_begun = tokio::select! {
                 biased;
                 () = &mut stopped => false,
-                has_begun = self.reader.fill(LENGTH_BYTES) => has_begun?,
-                () = &mut idle => false,
+                has_begun = await_request(&mut self.reader, idle.as_mut(), idle_limit) => has_begun?,
             };
             if !has_begun {
                 return Ok(());
@@ -620,6 +621,26 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             handlers::refused_produce(head.correlation_id, head.api_version, topics, throttled)
         })
     }
+}
+
+/// Waits for the length of the next request. Returns false if the client has closed the connection, or has
+/// sent nothing for `idle_limit`.
+async fn await_request(
+    reader: &mut FrameReader<impl AsyncRead + Unpin>,
+    mut timer: Pin<&mut Sleep>,
+    idle_limit: Duration,
+) -> io::Result<bool> {
+    let since = Instant::now();
+    for wait in [SHRINK_AFTER.min(idle_limit), idle_limit] {
+        timer.as_mut().reset(since + wait.min(LONGEST_IDLE));
+        tokio::select! {
+            biased;
+            has_begun = reader.fill(LENGTH_BYTES) => return has_begun,
+            () = &mut timer => {}
+        }
+        reader.shrink();
+    }
+    Ok(false)
 }
 
 /// Keeps other tasks from waiting for a request that may take long.

@@ -11,6 +11,8 @@ use crate::pieces::{OVERLAP_BYTES, Pieces};
 
 /// The size of the buffer. It holds several small requests, so that they cost one system call.
 pub const BUFFER_BYTES: usize = 64 * 1024;
+/// The size of the buffer of a connection that is new or idle, until it sends more than this at once.
+const SMALL_BUFFER_BYTES: usize = 1024;
 /// After a large request another one usually follows. Reading no more than this before its length is known
 /// leaves little to copy.
 const LARGE_READ_AHEAD_BYTES: usize = 2 * 1024;
@@ -27,6 +29,8 @@ pub struct FrameReader<R> {
     buffer: BytesMut,
     /// The buffer is larger than usual and has to be replaced: see [`Self::put_back`].
     oversized: bool,
+    /// The buffer keeps to [`SMALL_BUFFER_BYTES`].
+    is_small: bool,
     /// The size of the last body if it was read into memory of its own, 0 otherwise.
     last_large_bytes: usize,
     pace: Pace,
@@ -55,8 +59,15 @@ impl Pace {
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Creates a reader of `socket`.
     pub fn new(socket: R) -> Self {
-        let buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        Self { socket, buffer, oversized: false, last_large_bytes: 0, pace: Pace::begin() }
+        let buffer = BytesMut::new();
+        Self { socket, buffer, oversized: false, is_small: true, last_large_bytes: 0, pace: Pace::begin() }
+    }
+
+    /// Gives the buffer's memory back, because the client is idle.
+    pub fn shrink(&mut self) {
+        if !self.is_small && self.buffer.len() < SMALL_BUFFER_BYTES {
+            (self.buffer, self.oversized, self.is_small) = (BytesMut::from(&self.buffer[..]), false, true);
+        }
     }
 
     /// The bytes that have arrived and have not been consumed.
@@ -78,6 +89,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if (&mut self.socket).take(wanted).read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(false) } else { Err(cut_off()) };
             }
+            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES;
         }
         Ok(true)
     }
@@ -100,6 +112,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let wanted = self.wanted_bytes(bytes);
             let mut ahead = (&mut self.socket).take(wanted);
             read_paced(&mut ahead, &mut self.pace, &mut self.buffer).await?;
+            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES;
         }
         Ok(())
     }
@@ -130,6 +143,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads until `body` holds `bytes` of a request. The caller has reserved that much memory.
     pub async fn read_into(&mut self, body: &mut Vec<u8>, bytes: usize) -> io::Result<()> {
+        self.is_small = false;
         let end = bytes + OVERLAP_BYTES;
         body.reserve_exact(end - body.len());
         let buffered = self.buffer.len().min(bytes - body.len());
@@ -166,7 +180,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     fn reserve(&mut self, bytes: usize) {
-        let capacity = BUFFER_BYTES.max(bytes);
+        self.is_small &= bytes <= SMALL_BUFFER_BYTES;
+        let capacity = if self.is_small { SMALL_BUFFER_BYTES } else { BUFFER_BYTES.max(bytes) };
         if self.oversized {
             let mut buffer = BytesMut::with_capacity(capacity);
             buffer.extend_from_slice(&self.buffer);
@@ -204,6 +219,20 @@ fn too_slow() -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_idle_connection_gives_its_buffer_back_and_loses_no_byte() {
+        let sent: Vec<u8> = (0..=250).cycle().take(200_000).collect();
+        let mut reader = FrameReader::new(&sent[..]);
+        reader.fill_frame(60_000).await.unwrap();
+        let consumed = reader.buffered().len() - 2;
+        reader.consume(consumed);
+        reader.shrink();
+        assert!(reader.fill(4).await.unwrap());
+        assert_eq!(reader.buffer.capacity(), SMALL_BUFFER_BYTES);
+        reader.fill_frame(60_000).await.unwrap();
+        assert_eq!(reader.take(60_000), sent[consumed..consumed + 60_000]);
+    }
 
     #[tokio::test]
     async fn a_large_body_brings_the_start_of_the_next_request_with_it() {
