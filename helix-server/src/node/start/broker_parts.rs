@@ -17,6 +17,7 @@ use helix_broker::coordinator::share::service::Shares;
 use helix_broker::coordinator::{GroupCoordinators, TransactionCoordinators};
 use helix_platform::budget::Budget;
 use helix_platform::durable::founded::FoundedCluster;
+use helix_platform::env::turns::Turns;
 use helix_platform::ops::metrics::{BudgetSample, DiskTraffic, HistorySample, NodeSample};
 use helix_platform::security::listener::Security;
 use helix_platform::security::login::stand_in::SaltSecret;
@@ -53,6 +54,7 @@ pub(crate) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     Arc::new(Services {
         commit: env!("BUILT_FROM"),
         schemas: SchemaRegistry::new(Arc::clone(&broker)),
+        turns: Turns::new(broker.env().clone()),
         shares: Arc::new(Shares::new(Arc::clone(&groups))),
         broker,
         groups,

@@ -10,6 +10,7 @@ mod moves;
 mod names;
 mod newest;
 mod nothing;
+mod order;
 mod placement;
 
 use std::path::Path;
@@ -109,6 +110,14 @@ fn put_varint(out: &mut Vec<u8>, value: usize) {
     out.push(left as u8);
 }
 
+fn produce_request(topic: &str, records: Bytes) -> ProduceRequest {
+    let partition = PartitionProduceData::default().with_index(0).with_records(Some(records));
+    let topic =
+        TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![partition]);
+
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic])
+}
+
 /// A client of one node.
 struct Client {
     connection: TcpStream,
@@ -139,12 +148,7 @@ impl Client {
     }
 
     async fn produce(&mut self, topic: &str, records: Bytes) -> PartitionProduceResponse {
-        let partition = PartitionProduceData::default().with_index(0).with_records(Some(records));
-        let topic = TopicProduceData::default()
-            .with_name(TopicName(text(topic)))
-            .with_partition_data(vec![partition]);
-        let request =
-            ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
+        let request = produce_request(topic, records);
         let mut response: ProduceResponse = call(&mut self.connection, ApiKey::Produce, 9, &request).await;
         response.responses.remove(0).partition_responses.remove(0)
     }

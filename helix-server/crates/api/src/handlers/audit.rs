@@ -124,6 +124,8 @@ pub(super) fn outliving_its_connection(
     Box::pin(async move {
         let (_awaiting, abandoned) = oneshot::channel::<()>();
         let env = services.broker.env().clone();
+        let (turns, client) = (services.turns.clone(), services.client_key(&session));
+        let pending = Box::pin(async move { turns.run(client, pending).await.unwrap_or(Outcome::Close) });
         let given_up = async move {
             let _gone = abandoned.await;
             tokio::time::sleep(ABANDONED_TIME).await;

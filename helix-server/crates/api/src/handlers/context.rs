@@ -12,6 +12,7 @@ use helix_broker::recovery::RecoveryPlans;
 use helix_broker::recovery::readings::Sources;
 use helix_platform::budget::Permit;
 use helix_platform::config::access::listeners::SecurityProtocol;
+use helix_platform::env::turns::{ClientKey, Turns};
 use helix_platform::ops::journal::{Event, Happening, Journal};
 use helix_platform::security::login::stand_in::SaltSecret;
 use helix_platform::security::login::users::UserDirectory;
@@ -39,6 +40,8 @@ pub struct Services {
     /// The recent past, for the console.
     pub journal: Mutex<Journal>,
     pub recovery: RecoveryPlans,
+    /// For all work that records must not wait for.
+    pub turns: Turns,
     /// The commit that the program was built from. Only its own crate knows it, so that a commit rebuilds no
     /// other.
     pub commit: &'static str,
@@ -47,6 +50,11 @@ pub struct Services {
 impl Services {
     pub fn readings(&self) -> Sources<'_> {
         Sources { broker: &self.broker, groups: &self.groups }
+    }
+
+    /// The connections of an application share its turns.
+    pub(crate) fn client_key(&self, session: &Session) -> ClientKey {
+        self.turns.key((&session.principal, &session.host, &session.client_id))
     }
 
     /// Adds an event of this node to its journal.

@@ -44,6 +44,7 @@ use super::throttle::Throttle;
 use super::turn_away::TurnAway;
 use super::writer::{self, Patience};
 use crate::handlers::produce::outline;
+use crate::handlers::table::priority::holds_back_records;
 use crate::handlers::{
     self, Outcome, PendingOutcome, ReadingPace, Request, RequestError, Services, Session, table,
 };
@@ -144,7 +145,7 @@ pub(crate) async fn serve(
             let (incoming, outgoing) = socket.into_split();
             exchange(incoming, outgoing, parts, session).await
         }
-        Some(tls) => match shake_hands(socket, tls, &security.principal_rules).await {
+        Some(tls) => match shake_hands(socket, tls, &security.principal_rules, &parts.services.turns).await {
             Ok((stream, principal)) => {
                 let (incoming, outgoing) = tokio::io::split(stream);
                 exchange(incoming, outgoing, parts, Session { principal, ..session }).await
@@ -211,6 +212,7 @@ async fn exchange(
         log,
         closing: false,
         turn_away: TurnAway::default(),
+        before_records: None,
         stop,
         throttle: Arc::new(Throttle::new()),
         reading: watch::Sender::new(()),
@@ -261,6 +263,8 @@ pub(super) struct Connection<R> {
     /// The connection ends after the next response.
     pub(super) closing: bool,
     turn_away: TurnAway,
+    /// Closes once the last request that holds back records is handled, and so all before it.
+    before_records: Option<oneshot::Receiver<()>>,
     /// Becomes true when the node stops.
     stop: watch::Receiver<bool>,
     throttle: Arc<Throttle>,
@@ -392,18 +396,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
         self.pace.note_request(served.key, version, received);
-        let broker = &self.services.broker;
-        // Only a node that is alone can be stray, and that is quicker to tell.
-        if broker.parts.founded.members.len() == 1
-            && !broker.parts.cluster.is_single()
-            && broker.health().is_stray()
-        {
-            return Err(ConnectionError::Stray);
-        }
-        self.closing |=
-            self.turn_away.after(served.key, || broker.is_cut_off() || broker.health().stalls().metadata);
+        self.check_node(served.key)?;
         let mut backlog = None;
         let admitted = if served.key == ApiKey::Produce {
+            self.await_earlier_requests().await;
             backlog = self.take(self.backlog.clone(), 0).await?;
             match self.admit_produce(head, frame_bytes).await? {
                 Ok(admitted) => admitted,
@@ -433,7 +429,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let api = served.key;
         self.throttle.note(api);
         let measured = Measured {
-            broker: Arc::clone(self.broker()),
+            services: Arc::clone(&self.services),
             throttle: Arc::clone(&self.throttle),
             session: Arc::clone(&self.session),
             api,
@@ -450,6 +446,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             return Ok(ready(measured.outcome(pending).await));
         }
         let pending = measured.outcome(self.unless_user_is_deleted(api, pending));
+        let pending = self.before_later_records(api, pending);
         Ok(match admitted.share {
             Some(share) => pending.inspect(|_| drop(share)).boxed(),
             None => pending,
@@ -458,6 +455,38 @@ impl<R: AsyncRead + Unpin> Connection<R> {
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
         &self.services.broker
+    }
+
+    /// Ends the connection of a node that can't serve clients: at once, or after this request.
+    fn check_node(&mut self, api: ApiKey) -> Result<(), ConnectionError> {
+        let broker = &self.services.broker;
+        // Only a node that is alone can be stray, and that is quicker to tell.
+        if broker.parts.founded.members.len() == 1
+            && !broker.parts.cluster.is_single()
+            && broker.health().is_stray()
+        {
+            return Err(ConnectionError::Stray);
+        }
+        self.closing |=
+            self.turn_away.after(api, || broker.is_cut_off() || broker.health().stalls().metadata);
+        Ok(())
+    }
+
+    /// Makes later produce requests wait for this request, if its API holds back records.
+    fn before_later_records(&mut self, api: ApiKey, pending: PendingOutcome) -> PendingOutcome {
+        if !holds_back_records(api) {
+            return pending;
+        }
+        let (unhandled, handled) = oneshot::channel();
+        self.before_records = Some(handled);
+        pending.inspect(|_| drop(unhandled)).boxed()
+    }
+
+    async fn await_earlier_requests(&mut self) {
+        if let Some(handled) = self.before_records.take() {
+            let _closed = handled.await;
+            self.reader.expect_more();
+        }
     }
 
     /// Tells the requests so far if the client has closed the connection while nothing was read. A steered

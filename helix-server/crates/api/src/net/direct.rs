@@ -139,7 +139,7 @@ impl DirectClient {
             backlog: None,
         };
         let measured = Measured {
-            broker: Arc::clone(broker),
+            services: Arc::clone(&self.services),
             throttle: Arc::clone(&self.throttle),
             session: Arc::clone(&self.session),
             api,

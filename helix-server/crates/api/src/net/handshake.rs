@@ -1,10 +1,12 @@
 //! Begins TLS on a client's connection, and finds the user of its certificate.
 //!
-//! A handshake waits for the client, so it holds nothing that other connections need.
+//! A handshake waits for the client, so it holds nothing that other connections need. Its computations take
+//! turns by the client's address.
 
 use std::io;
 use std::time::Duration;
 
+use helix_platform::env::turns::Turns;
 use helix_platform::security::principal::Principal;
 use helix_platform::security::tls::principal_rules::PrincipalRules;
 use helix_platform::security::tls::subject::Subject;
@@ -29,10 +31,12 @@ pub(super) async fn shake_hands(
     socket: TcpStream,
     tls: &TlsIdentity,
     rules: &PrincipalRules,
+    turns: &Turns,
 ) -> io::Result<(TlsStream<TcpStream>, Principal)> {
-    let handshake = TlsAcceptor::from(tls.config()).accept(socket);
-    let stream =
-        tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await?.map_err(certificate_advice::added)?;
+    let (client, acceptor) = (turns.key(socket.peer_addr()?.ip()), TlsAcceptor::from(tls.config()));
+    let handshake = async move { tokio::time::timeout(HANDSHAKE_LIMIT, acceptor.accept(socket)).await };
+    let ended = turns.run(client, handshake).await.ok_or(io::ErrorKind::ConnectionAborted)?;
+    let stream = ended?.map_err(certificate_advice::added)?;
     let Some(shown) = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()) else {
         return Ok((stream, Principal::default()));
     };

@@ -1,4 +1,4 @@
-//! Measures each request: for the metrics, and for the quotas of its client.
+//! Runs each request, at once or in its client's turns, and measures it for the metrics and for quotas.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use tokio::time::Instant;
 
 use super::throttle::{LONGEST_AFTER_FETCH, Throttle};
 use crate::handlers::response::throttle_time;
-use crate::handlers::{Outcome, PendingOutcome, Session};
+use crate::handlers::table::priority::goes_first;
+use crate::handlers::{Outcome, PendingOutcome, Services, Session};
 
 /// A request that is being handled.
 pub(super) struct Measured {
-    pub(super) broker: Arc<Broker>,
+    pub(super) services: Arc<Services>,
     pub(super) throttle: Arc<Throttle>,
     pub(super) session: Arc<Session>,
     pub(super) api: ApiKey,
@@ -29,7 +30,12 @@ impl Measured {
     /// up a quota.
     pub(super) fn outcome(self, pending: PendingOutcome) -> PendingOutcome {
         Box::pin(async move {
-            let (outcome, busy) = if self.broker.has_quotas() {
+            let Services { broker, turns, .. } = &*self.services;
+            let (outcome, busy) = if !goes_first(self.api) {
+                let handled = turns.run(self.services.client_key(&self.session), with_busy_time(pending));
+                // Boxed, so that the future of a produce request stays small.
+                Box::pin(handled).await.unwrap_or((Outcome::Close, Duration::ZERO))
+            } else if broker.has_quotas() {
                 with_busy_time(pending).await
             } else {
                 (pending.await, Duration::ZERO)
@@ -38,20 +44,20 @@ impl Measured {
                 Outcome::Response(response) => response.chunks.iter().map(Bytes::len).sum(),
                 Outcome::Silent | Outcome::Close => 0,
             };
-            self.broker.metrics().request_answered(self.api, bytes, self.received.elapsed());
+            broker.metrics().request_answered(self.api, bytes, self.received.elapsed());
             let wait = self.charge(bytes, busy);
             if wait.is_zero() {
                 return outcome;
             }
-            self.broker.metrics().client_throttled();
+            broker.metrics().client_throttled();
             throttle_time::announce(outcome, self.api, self.version, self.throttle.hold(wait))
         })
     }
 
     /// How long the client has to wait.
     fn charge(&self, bytes: usize, busy: Duration) -> Duration {
-        let charge =
-            |key, amount| self.broker.charge(key, &self.session.principal, &self.session.client_id, amount);
+        let Session { principal, client_id, .. } = &*self.session;
+        let charge = |key, amount| self.services.broker.charge(key, principal, client_id, amount);
         let wait = charge(QuotaKey::RequestTime, 100.0 * busy.as_secs_f64());
         if matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch) {
             wait.max(charge(QuotaKey::FetchedBytes, bytes as f64).min(LONGEST_AFTER_FETCH))

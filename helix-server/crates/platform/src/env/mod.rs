@@ -26,6 +26,7 @@ mod start_job;
 mod stepped;
 mod task;
 mod transport;
+pub mod turns;
 
 use std::future::{Future, poll_fn};
 use std::io;

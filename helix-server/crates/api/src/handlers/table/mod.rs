@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod guard_tests;
+pub(crate) mod priority;
 
 use std::sync::Arc;
 
