@@ -241,8 +241,8 @@ struct Progress<'a> {
 impl Progress<'_> {
     fn watch_health(&self, parts: &Parts, services: &Services) -> HealthWatch {
         let phase = self.phase.subscribe();
-        let (broker, supervisor) = (Arc::clone(&services.broker), Arc::clone(&parts.supervisor));
-        HealthWatch::start(broker, supervisor, self.disk.reports(), move || phase.get() == Phase::Serving)
+        let supervisor = Arc::clone(&parts.supervisor);
+        HealthWatch::start(services, supervisor, self.disk.reports(), move || phase.get() == Phase::Serving)
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use helix_broker::broker::Broker;
 use helix_broker::broker::calls::leader_request::partition_names;
+use helix_broker::coordinator::room::Room;
 use helix_platform::config::topic::ISR_SHRINK;
 use helix_platform::entry::{ToRaft, ToWal};
 use helix_platform::env::clock::ClockFault;
@@ -173,6 +174,19 @@ pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {
         others.join(" and ")
     );
     (!others.is_empty()).then(|| Condition::OtherCluster.found(broker.node(), advice))
+}
+
+pub(super) fn of_full_rooms(node: NodeId, rooms: &[(&str, Room)]) -> Option<Finding> {
+    let advise = |(name, room): &(&str, Room)| {
+        let (name, property) = (name.replace('_', " "), room.property);
+        let percent = room.budget.used() * 100 / room.budget.limit();
+        format!(
+            "Its {name} take {percent} % of {property}, and the rest is kept for existing ones. Remove those \
+             that are unused, or raise that limit and restart the node."
+        )
+    };
+    let advice = Vec::from_iter(rooms.iter().filter(|(_, room)| room.is_refusing()).map(advise));
+    (!advice.is_empty()).then(|| Condition::LimitReached.found(node, advice.join(" ")))
 }
 
 /// A node only serves at a level that releases before 0.4.0 lack, so such a node is a single straggler.

@@ -12,7 +12,9 @@ mod symptoms;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_api::handlers::Services;
 use helix_broker::broker::Broker;
+use helix_broker::coordinator::room::Room;
 use helix_platform::env::{Job, Task};
 use helix_platform::ids::NodeId;
 use helix_platform::ops::conditions::{Condition, Finding, Fitness, fitness_of};
@@ -44,14 +46,20 @@ pub(super) struct HealthWatch {
 
 impl HealthWatch {
     pub(super) fn start(
-        broker: Arc<Broker>,
+        services: &Services,
         supervisor: Arc<NodeSupervisor>,
         disk: impl Fn() -> DiskReport + Send + Sync + 'static,
         is_serving: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
         let (known, knows_time) = watch::channel(false);
-        let env = broker.env().clone();
-        let sources = Sources { broker, supervisor, disk: Box::new(disk), is_serving: Box::new(is_serving) };
+        let env = services.broker.env().clone();
+        let sources = Sources {
+            broker: Arc::clone(&services.broker),
+            rooms: services.rooms(),
+            supervisor,
+            disk: Box::new(disk),
+            is_serving: Box::new(is_serving),
+        };
         let state = (Arc::new(sources), known);
         let task = env.start_restarting_job(Job::HealthCheck, state, |(sources, known)| run(sources, known));
         Self { task, knows_time }
@@ -73,6 +81,7 @@ impl Drop for HealthWatch {
 /// What the checks read.
 struct Sources {
     broker: Arc<Broker>,
+    rooms: Vec<(&'static str, Room)>,
     supervisor: Arc<NodeSupervisor>,
     disk: Box<dyn Fn() -> DiskReport + Send + Sync>,
     is_serving: Box<dyn Fn() -> bool + Send + Sync>,
@@ -135,6 +144,7 @@ impl Checker {
             (self.store.compare(broker, received), self.findings(broker, &disk, &fresh));
         findings.extend(self.store.finding(broker, &stores));
         findings.extend(self.bypass.finding(broker));
+        findings.extend(findings::of_full_rooms(broker.node(), &sources.rooms));
         findings.extend(sources.supervisor.finding(broker.node()));
         let own = HealthReport {
             impaired: Arc::new(dirs::impaired(broker, &findings)),

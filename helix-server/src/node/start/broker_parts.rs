@@ -164,13 +164,7 @@ pub(crate) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     }));
     watch_logs(parts, broker);
     let budgets = broker.budgets().clone();
-    let of_coordinators = [
-        services.groups.budgets(),
-        services.transactions.budgets(),
-        services.schemas.coordinators.budgets(),
-        &[services.shares.budget()],
-    ]
-    .concat();
+    let rooms = services.rooms();
     let sessions = Arc::clone(broker.fetch_sessions());
     let (partitions, cluster) = (Arc::clone(&parts.partitions), cluster.clone());
     let peer_limit = parts.config.broker.memory().peer_bytes;
@@ -214,7 +208,7 @@ pub(crate) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
                 },
             ]
             .into_iter()
-            .chain(of_coordinators.iter().map(|(name, limit)| budget(name, limit)))
+            .chain(rooms.iter().map(|(name, room)| budget(name, &room.budget)))
             .collect(),
         }
     });

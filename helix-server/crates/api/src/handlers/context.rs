@@ -5,6 +5,7 @@ use std::sync::Arc;
 use helix_broker::broker::Broker;
 use helix_broker::coordinator::late_requests::Sender;
 use helix_broker::coordinator::matcher::Matcher;
+use helix_broker::coordinator::room::Room;
 use helix_broker::coordinator::schema_registry::SchemaRegistry;
 use helix_broker::coordinator::share::service::Shares;
 use helix_broker::coordinator::{GroupCoordinators, TransactionCoordinators};
@@ -50,6 +51,12 @@ pub struct Services {
 impl Services {
     pub fn readings(&self) -> Sources<'_> {
         Sources { broker: &self.broker, groups: &self.groups }
+    }
+
+    /// The limits on the state that clients create in coordinators, with their names in the metrics.
+    pub fn rooms(&self) -> Vec<(&'static str, Room)> {
+        let shares = [self.shares.room()];
+        [self.groups.rooms(), self.transactions.rooms(), self.schemas.coordinators.rooms(), &shares].concat()
     }
 
     /// The connections of an application share its turns.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use helix_kafka::coordinator_hash;
-use helix_platform::budget::Budget;
 use helix_platform::env::{Env, Job, RestartPauses, Task};
 use helix_platform::log_limit::LogLimit;
 use helix_platform::ordered::CollectOrdered;
@@ -24,6 +23,7 @@ use tracing::{debug, error};
 use super::late_requests::Connections;
 use super::machine::{CoordinatorError, Reply, StateMachine};
 use super::partition_log::PartitionLog;
+use super::room::Room;
 use super::runtime::{Deliver, Ended, Runtime};
 use crate::broker::Broker;
 
@@ -43,7 +43,7 @@ pub struct Coordinators<M: StateMachine> {
     new_machine: NewMachine<M>,
     deliver: Deliver<M>,
     /// The limits of their state, each with its name in the metrics.
-    budgets: Vec<(&'static str, Budget)>,
+    rooms: Vec<(&'static str, Room)>,
     /// By partition of the topic.
     handles: RwLock<BTreeMap<usize, Handle<M::Call>>>,
     /// The last one of each partition.
@@ -92,22 +92,22 @@ impl<M: StateMachine> Coordinators<M> {
         topic: &'static str,
         new_machine: NewMachine<M>,
         deliver: Deliver<M>,
-        budgets: Vec<(&'static str, Budget)>,
+        rooms: Vec<(&'static str, Room)>,
     ) -> Self {
         Self {
             broker,
             topic,
             new_machine,
             deliver,
-            budgets,
+            rooms,
             handles: RwLock::default(),
             tenures: RwLock::default(),
             failures: Arc::default(),
         }
     }
 
-    pub fn budgets(&self) -> &[(&'static str, Budget)] {
-        &self.budgets
+    pub fn rooms(&self) -> &[(&'static str, Room)] {
+        &self.rooms
     }
 
     pub fn broker(&self) -> &Arc<Broker> {

@@ -32,7 +32,7 @@ pub mod machine;
 pub mod matcher;
 pub mod node_call;
 mod partition_log;
-mod room;
+pub mod room;
 mod runtime;
 pub mod schema_registry;
 pub mod share;

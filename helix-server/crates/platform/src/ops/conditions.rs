@@ -55,6 +55,7 @@ pub enum Condition {
     StoreUnusable,
     StoreNotOwned,
     StoreBypassed,
+    LimitReached,
     JobPanicked,
     OtherCluster,
     OutdatedPeer,
@@ -65,7 +66,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 22] = [
+    pub(crate) const ALL: [Self; 23] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -81,6 +82,7 @@ impl Condition {
         Self::StoreUnusable,
         Self::StoreNotOwned,
         Self::StoreBypassed,
+        Self::LimitReached,
         Self::JobPanicked,
         Self::OtherCluster,
         Self::OutdatedPeer,
@@ -116,6 +118,7 @@ impl Condition {
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the object store"),
             Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
             Self::StoreBypassed => ("store_bypassed", Fitness::Fit, "sends records to other racks directly"),
+            Self::LimitReached => ("limit_reached", Fitness::Fit, "refuses clients for lack of memory"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
             Self::OtherCluster => ("other_cluster", Fitness::Fit, "is in contact with another cluster"),
             Self::OutdatedPeer => ("outdated_peer", Fitness::Fit, "refuses a node of an old release"),
@@ -143,6 +146,7 @@ impl Condition {
                         | Self::OtherCluster
                         | Self::SplitCluster
                         | Self::LoneReplicaWaits
+                        | Self::LimitReached
                         | Self::LogDirOffline
                         | Self::LogDirFull
                 ),

@@ -3,7 +3,6 @@
 //! Sizes are estimates of memory, with all copies. The last part of each limit is kept for those who are
 //! there already, and a request that adds nothing is never refused.
 
-use helix_platform::budget::Budget;
 use helix_platform::config::BrokerConfig;
 
 use super::call::GroupError;
@@ -26,8 +25,8 @@ impl Limits {
         Self { group: Room::new(config.group_limit()), node: Room::new(config.all_groups_limit()) }
     }
 
-    pub(in super::super) fn budgets(&self) -> Vec<(&'static str, Budget)> {
-        vec![("groups", self.node.budget.clone())]
+    pub(in super::super) fn rooms(&self) -> Vec<(&'static str, Room)> {
+        vec![("groups", self.node.clone())]
     }
 }
 

@@ -20,7 +20,7 @@ pub type GroupCoordinators = Coordinators<Groups>;
 impl GroupCoordinators {
     pub fn for_groups(broker: Arc<Broker>, matcher: Arc<Matcher>) -> Self {
         let limits = Limits::of(&broker.config());
-        let budgets = limits.budgets();
+        let rooms = limits.rooms();
         let machine_broker = Arc::clone(&broker);
         let new_machine = move |_: &_, _, connections| {
             let (env, broker) = (machine_broker.env().clone(), Arc::clone(&machine_broker));
@@ -41,7 +41,7 @@ impl GroupCoordinators {
             let matcher = Arc::clone(&matcher);
             Box::pin(async move { GroupCall::Matched(matcher.topics_in_task(matching).await) })
         });
-        Self::new(broker, GROUPS_TOPIC, Arc::new(new_machine), deliver, budgets)
+        Self::new(broker, GROUPS_TOPIC, Arc::new(new_machine), deliver, rooms)
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::replay::Replay;
 use crate::broker::Broker;
 use crate::coordinator::coordinators::Coordinators;
+use crate::coordinator::room::Room;
 use crate::coordinator::subjects::errors::{Outcome, unavailable};
 use crate::coordinator::subjects::machine::Subjects;
 
@@ -48,8 +49,9 @@ pub struct SchemaRegistry {
 
 impl SchemaRegistry {
     pub fn new(broker: Arc<Broker>) -> Self {
-        let (memory, env) = (Budget::new(broker.config().registry_limit().bytes), broker.env().clone());
-        let budgets = vec![("schemas", memory.clone())];
+        let room = Room::new(broker.config().registry_limit());
+        let (memory, env) = (room.budget.clone(), broker.env().clone());
+        let rooms = vec![("schemas", room)];
         let new_machine = Arc::new(move |_: &_, _, _| Subjects::new(env.random_u64(), &memory));
         Self {
             coordinators: Arc::new(Coordinators::new(
@@ -57,7 +59,7 @@ impl SchemaRegistry {
                 SCHEMAS_TOPIC,
                 new_machine,
                 Arc::new(|never| match never {}),
-                budgets,
+                rooms,
             )),
             requests: Budget::new(REQUEST_BYTES),
             changes: Budget::new(1),

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use helix_platform::budget::Budget;
 use helix_platform::env::Job;
 use helix_platform::log_limit::LogLimit;
 use helix_platform::watch;
@@ -60,8 +59,8 @@ impl Shares {
         }
     }
 
-    pub fn budget(&self) -> (&'static str, Budget) {
-        ("share_locks", self.room.budget.clone())
+    pub fn room(&self) -> (&'static str, Room) {
+        ("share_locks", self.room.clone())
     }
 
     /// The node closes its connections. That is not the fault of the records that members hold.

@@ -3,7 +3,7 @@
 //! Ids and open transactions have separate limits, so that known producers go on when no new id fits. Large
 //! ones get only a part of each, so that a few of them can't crowd out the ordinary ones.
 
-use helix_platform::budget::{Budget, Permit};
+use helix_platform::budget::Permit;
 use helix_platform::config::BrokerConfig;
 
 use super::state::Transaction;
@@ -31,8 +31,8 @@ impl Limits {
         }
     }
 
-    pub(in super::super) fn budgets(&self) -> Vec<(&'static str, Budget)> {
-        vec![("transactional_ids", self.ids.budget.clone()), ("open_transactions", self.open.budget.clone())]
+    pub(in super::super) fn rooms(&self) -> Vec<(&'static str, Room)> {
+        vec![("transactional_ids", self.ids.clone()), ("open_transactions", self.open.clone())]
     }
 
     /// Takes the room for a change while it is written. `None` if there is none.

@@ -35,7 +35,7 @@ impl TransactionCoordinators {
     pub fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
         let limits = Limits::of(&broker.config());
-        let budgets = limits.budgets();
+        let rooms = limits.rooms();
         let new_machine = move |view: &PartitionView, epoch, connections| {
             Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
                 .cut_in(view.transactions().cut_epoch)
@@ -49,7 +49,7 @@ impl TransactionCoordinators {
                     TransactionCall::MarkersWritten(id)
                 })
             });
-        Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver, budgets)
+        Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver, rooms)
     }
 
     /// Passes a request to the coordinator of a transactional id on this node.
