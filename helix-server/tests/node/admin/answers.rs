@@ -40,19 +40,20 @@ async fn an_unknown_resource_type_fails_the_whole_request() {
 #[tokio::test]
 async fn responses_are_cut_short_when_their_memory_is_used_up() {
     let directory = tempfile::tempdir().unwrap();
-    let (node, mut client) = node_with_topic(directory.path(), &[]).await;
+    let (node, mut client) =
+        node_with_topic(directory.path(), &["--set", "helix.memory.bytes=33554432"]).await;
 
-    // Each gets dozens of entries in the response: 80,000 of them would take gigabytes.
+    // Each gets hundreds of entries in the response: 5,000 of them would take many times the node's memory.
     let broker = DescribeConfigsResource::default().with_resource_type(BROKER).with_resource_name(text("1"));
     let request = DescribeConfigsRequest::default()
-        .with_resources(vec![broker; 80_000])
+        .with_resources(vec![broker; 5000])
         .with_include_synonyms(true)
         .with_include_documentation(true);
     let response: DescribeConfigsResponse =
         call(&mut client.connection, ApiKey::DescribeConfigs, 4, &request).await;
-    assert_eq!(response.results.len(), 80_000);
+    assert_eq!(response.results.len(), 5000);
     let answered = response.results.iter().take_while(|result| result.error_code == NONE).count();
-    assert!((100..80_000).contains(&answered), "{answered}");
+    assert!((10..5000).contains(&answered), "{answered}");
     assert!(response.results[..answered].iter().all(|result| !result.configs.is_empty()));
     for refused in &response.results[answered..] {
         assert_eq!((refused.error_code, refused.configs.len()), (INVALID_REQUEST, 0));
@@ -66,12 +67,12 @@ async fn responses_are_cut_short_when_their_memory_is_used_up() {
         topic.with_num_partitions(1).with_replication_factor(1)
     };
     let request = CreateTopicsRequest::default()
-        .with_topics((0..20_000).map(topic).collect())
+        .with_topics((0..5000).map(topic).collect())
         .with_timeout_ms(30_000)
         .with_validate_only(true);
     let response: CreateTopicsResponse =
         call(&mut client.connection, ApiKey::CreateTopics, 7, &request).await;
-    let (first, last) = (&response.topics[0], &response.topics[19_999]);
+    let (first, last) = (&response.topics[0], &response.topics[4999]);
     assert_eq!((first.error_code, first.topic_config_error_code, last.error_code), (NONE, NONE, NONE));
     assert_eq!((last.topic_config_error_code, last.configs.as_ref()), (INVALID_REQUEST, None));
     assert!(!first.configs.as_ref().unwrap().is_empty());
@@ -81,6 +82,38 @@ async fn responses_are_cut_short_when_their_memory_is_used_up() {
         (node.metric("helix_budget_used{budget=\"answers\"}").await? == 0.0).then_some(())
     })
     .await;
+    node.end().await;
+}
+
+/// `kafka-topics --describe` asks for the configurations of all topics in one request.
+#[tokio::test]
+async fn a_small_node_describes_more_topics_than_its_budget_for_responses_holds() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut client) =
+        node_with_topic(directory.path(), &["--set", "helix.memory.bytes=16777216"]).await;
+    let topic = DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text("t"));
+    let request = DescribeConfigsRequest::default().with_resources(vec![topic; 1000]);
+    let response: DescribeConfigsResponse =
+        call(&mut client.connection, ApiKey::DescribeConfigs, 4, &request).await;
+    let budget_bytes = node.metric("helix_budget_limit{budget=\"answers\"}").await.unwrap();
+    assert!(encoded(&response, 4).len() as f64 > budget_bytes);
+    assert_eq!(response.results.iter().filter(|result| !result.configs.is_empty()).count(), 1000);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_node_that_refuses_new_groups_has_a_condition() {
+    let node = Node::alone(&["helix.groups.total.max.bytes=1048576", "group.initial.rebalance.delay.ms=0"]);
+    let mut connection = node.connect().await;
+    let condition = async || node.metric("helix_node_condition{condition=\"limit_reached\"}").await;
+    for group in ["a", "b", "c"] {
+        let request = lead(&mut connection, group, 280_000).await;
+        let response: SyncGroupResponse = call(&mut connection, ApiKey::SyncGroup, 0, &request).await;
+        assert_eq!((response.error_code, condition().await), (NONE, Some(0.0)));
+    }
+    let joined: JoinGroupResponse = call(&mut connection, ApiKey::JoinGroup, 0, &joining("new")).await;
+    assert_eq!(joined.error_code, COORDINATOR_NOT_AVAILABLE);
+    until("the condition", async || (condition().await? == 1.0).then_some(())).await;
     node.end().await;
 }
 
@@ -130,13 +163,17 @@ async fn a_group_that_is_named_many_times_is_described_while_there_is_memory() {
     node.end().await;
 }
 
-/// Joins a new group alone, and returns the request that assigns so many bytes.
-async fn lead(connection: &mut TcpStream, group: &str, assignment_bytes: usize) -> SyncGroupRequest {
-    let join = JoinGroupRequest::default()
+fn joining(group: &str) -> JoinGroupRequest {
+    JoinGroupRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_session_timeout_ms(600_000)
         .with_protocol_type(text("test"))
-        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("only"))]);
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("only"))])
+}
+
+/// Joins a new group alone, and returns the request that assigns so many bytes.
+async fn lead(connection: &mut TcpStream, group: &str, assignment_bytes: usize) -> SyncGroupRequest {
+    let join = joining(group);
     let joined = until("a coordinator that accepts a member", async || {
         let request = FindCoordinatorRequest::default().with_key(text(group));
         let _: FindCoordinatorResponse = call(connection, ApiKey::FindCoordinator, 3, &request).await;

@@ -271,7 +271,7 @@ mod tests {
         let error = || Err(ApiError::new(ResponseError::UnknownTopicOrPartition, "No such topic as u"));
         let first = result(1, error(), 2, &mut response_budget).await;
         let mut last = first.clone();
-        for _ in 0..10 {
+        for _ in 0..30 {
             last = result(1, error(), 2, &mut response_budget).await;
         }
         assert!(first.error_message.is_some() && last.error_message.is_none());

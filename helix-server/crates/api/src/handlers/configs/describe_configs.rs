@@ -11,14 +11,15 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
+use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 
+use super::descriptions::{Descriptions, Encoded, encode_result};
 use super::long_texts::Listing;
 use super::{group_configs, logger_configs};
 use crate::handlers::configs;
 use crate::handlers::context::Context;
-use crate::handlers::response::budget::{RESPONSE_TOO_LARGE, part_bytes};
+use crate::handlers::response::budget::RESPONSE_TOO_LARGE;
 use crate::handlers::response::errors::ApiError;
 use crate::handlers::topics::mirrors;
 
@@ -37,10 +38,7 @@ struct Detail {
     has_defaults: bool,
 }
 
-pub(crate) async fn handle(
-    context: &mut Context,
-    request: DescribeConfigsRequest,
-) -> DescribeConfigsResponse {
+pub(crate) async fn handle(context: &mut Context, request: DescribeConfigsRequest) -> Descriptions {
     let shows_reports = mirrors::by_copier(context, &request.unknown_tagged_fields).unwrap_or(false);
     let listing = Listing::of(context, ApiKey::DescribeConfigs);
     let Context { services, version, response_budget, .. } = context;
@@ -55,23 +53,26 @@ pub(crate) async fn handle(
         listing,
         has_defaults: true,
     };
-    let mut results = Vec::with_capacity(request.resources.len());
+    let mut descriptions = Descriptions::new(version);
     for resource in &request.resources {
         let result = async {
             let configs = unknown.clone().map_or_else(|| requested(broker, resource, detail), Err);
             let report = shows_reports.then(|| mirrors::last_report(broker, &resource.resource_name));
-            described(resource, configs).with_unknown_tagged_fields(report.flatten().unwrap_or_default())
+            let tags = report.flatten().unwrap_or_default();
+            encode_result(&described(resource, configs).with_unknown_tagged_fields(tags), version)
         };
-        let result = response_budget.hold(result, |result| bytes(result, version)).await;
-        results.push(result.unwrap_or_else(|| {
-            result_of(resource)
-                .with_error_code(ResponseError::InvalidRequest.code())
-                .with_error_message(Some(StrBytes::from_static_str(RESPONSE_TOO_LARGE)))
-        }));
+        let result = response_budget.hold(result, bytes).await;
+        descriptions.encoded.push(result.unwrap_or_else(|| encode_result(&too_large(resource), version)));
         // Many small results take long together.
         tokio::task::consume_budget().await;
     }
-    DescribeConfigsResponse::default().with_results(results)
+    descriptions
+}
+
+fn too_large(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
+    result_of(resource)
+        .with_error_code(ResponseError::InvalidRequest.code())
+        .with_error_message(Some(StrBytes::from_static_str(RESPONSE_TOO_LARGE)))
 }
 
 fn result_of(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
@@ -80,10 +81,8 @@ fn result_of(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
         .with_resource_name(resource.resource_name.clone())
 }
 
-fn bytes(result: &DescribeConfigsResult, version: i16) -> usize {
-    let synonyms: usize = result.configs.iter().map(|entry| entry.synonyms.len()).sum();
-    part_bytes::<_, DescribeConfigsResourceResult>(result, result.configs.len(), version)
-        + synonyms * size_of::<DescribeConfigsSynonym>()
+fn bytes(result: &Encoded) -> usize {
+    size_of::<Encoded>() + result.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 fn described(

@@ -3,6 +3,7 @@
 
 pub(super) mod alter_configs;
 pub(super) mod describe_configs;
+pub(super) mod descriptions;
 mod group_configs;
 mod history_deletion;
 pub(super) mod incremental_alter_configs;

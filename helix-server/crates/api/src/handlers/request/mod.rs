@@ -156,10 +156,14 @@ impl Reply {
     pub(super) fn whole<T: Encodable>(self, response: &T) -> Outcome {
         let mut out = self.header();
         if let Err(error) = response.encode(&mut out, self.version) {
-            tracing::error!(api = ?self.key, version = self.version, %error, "cannot encode a response");
-            return Outcome::Close;
+            return self.unencodable(&error);
         }
         Outcome::Response(Response { chunks: vec![out.freeze()], permit: None })
+    }
+
+    pub(super) fn unencodable(self, error: &dyn std::fmt::Display) -> Outcome {
+        tracing::error!(api = ?self.key, version = self.version, %error, "cannot encode a response");
+        Outcome::Close
     }
 
     pub(super) fn chunks(self, mut chunks: Vec<Bytes>, permit: Option<Permit>) -> Outcome {

@@ -2,8 +2,8 @@
 //! the whole configuration of a topic, and as in Kafka each occurrence of the name gets a result.
 //!
 //! Handlers build such a response part by part. Each part is charged to a budget that all clients share,
-//! until the response has been sent. A part that does not fit is replaced by an error, and later parts are
-//! not built at all.
+//! until the response has been sent. One response may exceed that budget, because Kafka's tools don't split
+//! their requests. A part that does not fit is replaced by an error, and later parts are not built at all.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,6 +16,8 @@ use kafka_protocol::protocol::Encodable;
 /// The most bytes of one such response, so that a client that does not read its response leaves memory for
 /// others.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// On a small node, one response may instead take this many times the shared budget.
+const MAX_BUDGETS: usize = 3;
 
 /// The message for a part that does not fit, where the response has a field for it.
 pub(crate) const RESPONSE_TOO_LARGE: &str = "the response would become too large: request less at a time";
@@ -91,7 +93,7 @@ pub(crate) struct ResponseBudget {
 impl ResponseBudget {
     /// The memory for one response, taken from the shared `budget`.
     pub(crate) fn of(budget: &Budget) -> Self {
-        Self::with_limit(budget, MAX_RESPONSE_BYTES)
+        Self::with_limit(budget, MAX_RESPONSE_BYTES.min(MAX_BUDGETS * budget.limit()))
     }
 
     fn with_limit(budget: &Budget, limit: usize) -> Self {
@@ -130,10 +132,19 @@ impl ResponseBudget {
         if bytes > self.left && self.held.is_some() {
             return false;
         }
-        let Some(more) = self.budget.try_acquire(bytes) else { return false };
+        let Some(more) = self.budget.try_acquire(bytes).or_else(|| self.overdraw(bytes)) else {
+            return false;
+        };
         self.left = self.left.saturating_sub(bytes);
         self.add(more);
         true
+    }
+
+    /// Only a response that has more than half of the budget may exceed it, so no two do at once.
+    fn overdraw(&self, bytes: usize) -> Option<Permit> {
+        let own_bytes = self.held.as_ref().map_or(0, Permit::amount);
+        let half = self.budget.limit() / 2;
+        (own_bytes > half && self.budget.used() - own_bytes <= half).then(|| self.budget.overdraw(bytes))
     }
 
     fn add(&mut self, more: Permit) {
@@ -211,5 +222,15 @@ mod tests {
         assert!(!hold(&mut other, 1).await);
         drop(one);
         assert!(hold(&mut ResponseBudget::of(&budget), 60).await);
+    }
+
+    #[tokio::test]
+    async fn one_response_exceeds_the_budget_up_to_its_own_limit() {
+        let budget = Budget::new(100);
+        let (mut large, mut small) = (ResponseBudget::of(&budget), ResponseBudget::of(&budget));
+        assert!(hold(&mut small, 10).await);
+        while hold(&mut large, 10).await {}
+        assert_eq!(budget.used(), 310);
+        assert!(!hold(&mut small, 10).await);
     }
 }

@@ -25,7 +25,9 @@ use super::cluster::{
     alter_partition_reassignments, alter_replica_log_dirs, describe_cluster, describe_log_dirs,
     describe_quorum, elect_leaders, list_partition_reassignments, unregister_broker, update_features,
 };
-use super::configs::{alter_configs, describe_configs, incremental_alter_configs, list_config_resources};
+use super::configs::{
+    alter_configs, describe_configs, descriptions, incremental_alter_configs, list_config_resources,
+};
 use super::context::{Context, Services};
 use super::fetch::{list_offsets, offset_for_leader_epoch};
 use super::groups::{
@@ -90,7 +92,8 @@ fn amended<R>(mut response: R, amendment: Option<Amendment<R>>) -> R {
     response
 }
 
-/// The codec of APIs whose handlers get the request as it was sent. The other one is [`topic_ids`].
+/// The codec of APIs whose handlers get the request as it was sent. The others are [`topic_ids`] and
+/// [`descriptions`].
 mod usual {
     use kafka_protocol::protocol::Encodable;
 
@@ -296,7 +299,14 @@ pub static SERVED: &[ServedApi] = &[
     api(ApiKey::DescribeAcls, 1, 3, First(0), &security::DESCRIBE_ACLS, answer!(describe_acls)),
     api(ApiKey::CreateAcls, 1, 3, First(0), &security::CREATE_ACLS, audited!(create_acls)),
     api(ApiKey::DeleteAcls, 1, 3, First(0), &security::DELETE_ACLS, audited!(delete_acls)),
-    api(ApiKey::DescribeConfigs, 1, 4, First(0), &configs::DESCRIBE_CONFIGS, answer!(describe_configs)),
+    api(
+        ApiKey::DescribeConfigs,
+        1,
+        4,
+        First(0),
+        &configs::DESCRIBE_CONFIGS,
+        answer!(describe_configs, descriptions),
+    ),
     api(ApiKey::AlterConfigs, 0, 2, First(0), &configs::ALTER_CONFIGS, audited!(alter_configs)),
     api(
         ApiKey::AlterReplicaLogDirs,

@@ -8,13 +8,14 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as IncrementalResult;
 use kafka_protocol::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
 };
 
 use super::super::rights::Rights;
 use super::{Checked, Restricted, message};
 use crate::handlers::configs;
+use crate::handlers::configs::descriptions::Descriptions;
 
 /// Whether the client may do this with a configuration, and the error if not.
 fn of_configuration(
@@ -57,7 +58,7 @@ macro_rules! of_configurations {
 }
 
 of_configurations! {
-    DescribeConfigsRequest => DescribeConfigsResponse, DescribeConfigs, results: DescribeConfigsResult;
+    DescribeConfigsRequest => Descriptions, DescribeConfigs, denied: DescribeConfigsResult;
     AlterConfigsRequest => AlterConfigsResponse, AlterConfigs, responses: AlterConfigsResourceResponse;
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, AlterConfigs, responses: IncrementalResult;
 }
