@@ -12,7 +12,7 @@ impl Inner {
     pub(super) fn on_unclean(&mut self, place: Place, group: GroupId) {
         let Some(winner) = self.replicas.get(&(place, group)) else { return };
         let (forced, term) = (winner.takes_over, winner.log.last_term());
-        // A sole voter asks nobody, not even a learner that will become its partner.
+        // A sole voter requests no votes, even if it has a learner that will become its partner.
         let is_alone = self.voters(group) == 1 && !self.is_shrunk(group);
         let was_alone = self.committed.members(group).is_some_and(|members| members.outgoing.len() == 1);
         self.seen.reach(if forced { Path::ForcedTakeover } else { Path::UncleanRecovery });
