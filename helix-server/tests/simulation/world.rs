@@ -428,6 +428,13 @@ async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Optio
     let arrival =
         tokio::time::timeout(RECOVERY_TIMEOUT, Visitors::arrive(world, ledger, plan.few_replicas.is_none()));
     let visitors = arrival.await.map_err(|_| "a healthy cluster serves nobody")?;
+    // A founder that has registered late joins like a new node. Until it votes, the metadata needs both others.
+    let voting = async {
+        while !world.has_spare_voter() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(RECOVERY_TIMEOUT, voting).await.map_err(|_| "the metadata gets no third voter")?;
     // These clients lose responses, and some jobs of these nodes take seconds.
     visitors.endure(world, ledger, (place, sickness), sickness.limit() + Duration::from_secs(10)).await?;
     world.network.set_conditions(plan.conditions);

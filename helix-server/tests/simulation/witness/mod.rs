@@ -309,10 +309,14 @@ impl Witness {
     /// Whether the newest committed configuration of a group has just these members. The first one is
     /// `founders`.
     pub(crate) fn has_members(&self, group: GroupId, founders: &[ReplicaId], wanted: &Membership) -> bool {
-        let known = self.inner.lock().committed.members(group).cloned();
-        let known = known.unwrap_or_else(|| Membership::of_voters(founders.to_vec()));
+        let known = self.members(group).unwrap_or_else(|| Membership::of_voters(founders.to_vec()));
         let sets = |of: &Membership| [&of.voters, &of.learners].map(|it| BTreeSet::from_iter(it.clone()));
         !known.is_joint() && sets(&known) == sets(wanted)
+    }
+
+    /// The members that a group has last committed, if it has changed them.
+    pub(crate) fn members(&self, group: GroupId) -> Option<Membership> {
+        self.inner.lock().committed.members(group).cloned()
     }
 
     /// Records which groups were deleted according to the metadata, because nodes that were down did not open

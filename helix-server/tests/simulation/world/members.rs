@@ -162,6 +162,12 @@ impl World {
 }
 
 impl World {
+    /// Whether the metadata can do without any one of its voters.
+    pub(super) fn has_spare_voter(&self) -> bool {
+        // Without a change of its members, all founders vote.
+        self.witness.members(METADATA_GROUP).is_none_or(|it| !it.is_joint() && it.voters.len() >= 3)
+    }
+
     /// Whether a partition still relies on this machine's disk, because it was created with another that is
     /// gone.
     pub(crate) fn is_needed_founder(&self, place: Place) -> bool {
