@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 
+use bytes::Bytes;
 use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -10,7 +11,7 @@ use thiserror::Error;
 use crate::levels::Level;
 
 /// The version of formats that have never changed.
-const FORMAT_VERSION: u8 = 1;
+pub const FORMAT_VERSION: u8 = 1;
 
 /// Why postcard cannot decode a slice.
 pub type PostcardError = DeserializerError<UnexpectedEnd, Infallible>;
@@ -60,6 +61,19 @@ pub fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     out
 }
 
+/// Encodes `before`, the chunks as one `Vec<u8>`, and `after`, as [`encode_as`] would. It shares the chunks
+/// instead of copying them.
+pub fn encode_around(
+    version: u8,
+    before: &impl Serialize,
+    chunks: Vec<Bytes>,
+    after: &impl Serialize,
+) -> Vec<Bytes> {
+    let head = encode_as(version, &(before, chunks.iter().map(Bytes::len).sum::<usize>()));
+    let tail = Bytes::from(encode(after)).slice(1..);
+    std::iter::once(head.into()).chain(chunks).chain([tail]).collect()
+}
+
 /// Decodes a value written by [`encode`].
 ///
 /// # Errors
@@ -71,10 +85,12 @@ pub fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, VersionedEr
     }
 }
 
-/// Adds a further value to one that is encoded with version 1, for [`decode_extended`].
-pub fn extend<E: Serialize>(encoded: &[u8], extended: u8, more: &E) -> Vec<u8> {
-    let more = encode(more);
-    [&[extended], &encoded[1..], &more[1..]].concat()
+/// Adds a further value to one that is encoded with version 1, for [`decode_extended`]. The first chunk is
+/// not empty.
+pub fn extend<E: Serialize>(encoded: &[Bytes], extended: u8, more: &E) -> Vec<Bytes> {
+    let head = [Bytes::from(vec![extended]), encoded[0].slice(1..)];
+    let tail = Bytes::from(encode(more)).slice(1..);
+    head.into_iter().chain(encoded[1..].iter().cloned()).chain([tail]).collect()
 }
 
 /// Decodes a value of version 1, or of the version `extended`, which has a further value after it.
@@ -112,6 +128,14 @@ pub fn decode_rest<T: for<'a> Deserialize<'a>>(rest: &[u8]) -> Result<T, Version
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn chunks_are_encoded_as_one_list_of_bytes() {
+        let chunks = encode_around(1, &7_u32, vec![vec![1; 200].into(), vec![2; 100].into()], &"end");
+        let value = (7_u32, [vec![1_u8; 200], vec![2; 100]].concat(), "end");
+        assert_eq!(chunks.concat(), encode(&value));
+        assert_eq!(extend(&chunks, 2, &true).concat(), encode_as(2, &(value, true)));
+    }
 
     #[test]
     fn values_survive_a_round_trip_and_newer_versions_are_rejected() {

@@ -186,6 +186,7 @@ pub(crate) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
             groups: partitions.len() as u64 + 1,
             level: image.load().levels().helix().0,
             unknown_messages: cluster.unknown_messages(),
+            producer_bytes: partitions.all().iter().map(|view| view.producer_bytes()).sum(),
             budgets: [
                 budget("produce", &budgets.produce_bytes),
                 arrivals("produce_arriving", &budgets.produce_arrivals),

@@ -42,7 +42,7 @@ use helix_replication::controller::commands::METADATA_GROUP;
 use helix_replication::controller::image::hosted::HostedPartitions;
 use helix_replication::controller::image::{ClusterImage, TopicImage};
 use helix_replication::log_dirs::LogDirs;
-use helix_replication::partition::producers::ProducerBatch;
+use helix_replication::partition::producers::ProducerTable;
 use helix_replication::partition::table::PartitionTable;
 use helix_replication::partition::view::PartitionView;
 use helix_replication::shard::Shards;
@@ -391,8 +391,8 @@ impl Broker {
             .filter(|view| !self.tier().awaits_history(view) && !self.awaits_gap(view))
     }
 
-    /// The last batch of every producer that a partition on this node remembers.
-    pub async fn producers(&self, group: GroupId) -> Option<Vec<ProducerBatch>> {
+    /// The producers that a partition on this node remembers.
+    pub async fn producers(&self, group: GroupId) -> Option<ProducerTable> {
         self.parts.shards.producers(group).await
     }
 

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use helix_platform::levels::SupportedLevels;
 use helix_platform::versioned::VersionedError;
 use helix_platform::watch;
 use helix_raft::{Index, planted};
+use parking_lot::Mutex;
 use tracing::warn;
 
 use super::commands::{BaseCommand, Command, CommandError, CommandResult};
 use super::image::ClusterImage;
+use super::image::encoded_parts::EncodedParts;
 
 /// Owned by the shard of group 0, which alone changes the image.
 #[derive(Debug)]
@@ -21,6 +24,7 @@ pub struct MetadataMachine {
     /// What this release supports.
     supported: SupportedLevels,
     dirty: bool,
+    encoded: Mutex<EncodedParts>,
 }
 
 impl MetadataMachine {
@@ -31,7 +35,14 @@ impl MetadataMachine {
         applied: watch::Sender<Index>,
         supported: SupportedLevels,
     ) -> Self {
-        Self { image: ClusterImage::empty(), published, applied, supported, dirty: false }
+        Self {
+            image: ClusterImage::empty(),
+            published,
+            applied,
+            supported,
+            dirty: false,
+            encoded: Mutex::default(),
+        }
     }
 
     /// Restores a checkpoint as of `index`.
@@ -55,9 +66,9 @@ impl MetadataMachine {
         Ok(())
     }
 
-    /// The image as a checkpoint.
-    pub fn checkpoint(&self) -> Vec<u8> {
-        self.image.encode()
+    /// The image as a checkpoint, in chunks.
+    pub fn checkpoint(&self) -> Vec<Bytes> {
+        self.image.encode_with(&mut self.encoded.lock())
     }
 
     /// The image as of the last applied command.
@@ -155,13 +166,13 @@ mod tests {
     #[test]
     fn an_unknown_committed_command_is_never_skipped() {
         let mut old = machine(Level::FIRST);
-        let before = old.checkpoint();
+        let before = old.checkpoint().concat();
         let unknown = old.apply(Index(5), &raise()).expect_err("it must stop the node").to_string();
         assert!(unknown.contains("upgrade this node"), "{unknown}");
-        assert_eq!(old.checkpoint(), before);
+        assert_eq!(old.checkpoint().concat(), before);
         let mut new = machine(Level::SECOND);
         new.apply(Index(5), &raise()).unwrap().unwrap();
-        let unknown = old.restore(Index(5), &new.checkpoint()).unwrap_err().to_string();
+        let unknown = old.restore(Index(5), &new.checkpoint().concat()).unwrap_err().to_string();
         assert!(unknown.contains("upgrade this node"), "{unknown}");
     }
 

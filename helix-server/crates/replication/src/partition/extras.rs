@@ -1,5 +1,6 @@
 //! The state that only mirrors and tiered partitions have. It is stored before the checkpoint.
 
+use bytes::Bytes;
 use helix_platform::versioned::{self, VersionedError};
 use helix_raft::Index;
 use serde::de::DeserializeOwned;
@@ -37,10 +38,10 @@ impl Extras {
     }
 
     /// The whole stored state of a partition.
-    pub(crate) fn join(self, checkpoint: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn join(self, checkpoint: Vec<Bytes>) -> Vec<Bytes> {
         let segments = self.segments.last().map(|_| versioned::encode_as(SEGMENTS, &self.segments));
         let mirrored = self.mirrored.map(|it| versioned::encode_as(MIRRORED, &it));
-        [mirrored, segments].into_iter().flatten().fold(checkpoint, |rest, part| [part, rest].concat())
+        [segments, mirrored].into_iter().flatten().map(Bytes::from).chain(checkpoint).collect()
     }
 
     /// Undoes [`Self::join`].

@@ -34,7 +34,7 @@ use self::append::request::AppendReply;
 use self::checkpoint::PartitionCheckpoint;
 use self::epochs::{EpochCache, EpochNumbering};
 use self::mirror::copy::{CheckedCopy, Copying};
-use self::producers::{ProducerBatch, Producers};
+use self::producers::{ProducerTable, Producers};
 use self::retention::PendingLogStart;
 use self::transactions::Transactions;
 use self::view::{Leadership, PartitionView};
@@ -94,6 +94,7 @@ impl Partition {
         ));
         view.set_compactable(checkpoint.compactable);
         view.set_applied_index(checkpoint.applied.0);
+        view.set_producer_bytes(checkpoint.producers.memory_bytes());
         *view.transactions() =
             Transactions::new(checkpoint.transactions, 0).restored_at(checkpoint.next_offset);
         Self {
@@ -138,9 +139,16 @@ impl Partition {
         self.applied
     }
 
-    /// The last committed batch of every producer that the partition remembers.
-    pub(crate) fn last_batches(&self) -> Vec<ProducerBatch> {
-        self.producers.table().last_batches()
+    /// The producers that the partition remembers.
+    pub(crate) fn producers(&self) -> &ProducerTable {
+        self.producers.table()
+    }
+
+    /// Packs the producers that have become idle, and returns their number.
+    pub(crate) fn pack_idle_producers(&mut self, now_ms: i64) -> usize {
+        let packed = self.producers.pack_idle(now_ms);
+        self.view.set_producer_bytes(self.producers.table().memory_bytes());
+        packed
     }
 
     /// Starts to serve clients: this replica leads and has applied an entry of its own term.

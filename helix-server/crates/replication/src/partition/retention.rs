@@ -71,8 +71,10 @@ impl Partition {
         let transactions = self.view.transactions();
         let mut expired = self.producers.expired(now_ms, limit_ms);
         // Those that have only committed offsets, or only got markers.
-        expired.extend(transactions.producers().keys().filter(|id| !self.producers.has_batches(**id)));
-        expired.retain(|id| transactions.may_expire(*id, now_ms));
+        let may_expire = |id: &i64| transactions.may_expire(*id, now_ms);
+        let known = transactions.producers().keys().copied().filter(may_expire);
+        expired.extend(known.filter(|id| !self.producers.has_batches(*id)));
+        expired.retain(may_expire);
         self.removal(&expired, next_offset)
     }
 

@@ -66,6 +66,7 @@ pub struct PartitionView {
     config: ArcSwap<TopicConfig>,
     high_watermark: AtomicI64,
     applied_index: AtomicU64,
+    producer_bytes: AtomicU64,
     log_start: AtomicI64,
     log_end: AtomicI64,
     /// The leader epoch (Raft term) shifted left by one. Bit 0 says whether this replica leads and serves
@@ -142,6 +143,7 @@ impl PartitionView {
             config: ArcSwap::new(config),
             high_watermark: AtomicI64::new(high_watermark),
             applied_index: AtomicU64::new(0),
+            producer_bytes: AtomicU64::new(0),
             log_start: AtomicI64::new(log_start),
             log_end: AtomicI64::new(high_watermark),
             leadership: AtomicU64::new(0),
@@ -226,6 +228,11 @@ impl PartitionView {
     /// The index of the last applied entry.
     pub fn applied_index(&self) -> u64 {
         self.applied_index.load(Ordering::Acquire)
+    }
+
+    /// The memory of the producers that the partition remembers, as of some seconds ago.
+    pub fn producer_bytes(&self) -> u64 {
+        self.producer_bytes.load(Ordering::Relaxed)
     }
 
     /// The offset of the first record that the partition keeps.
@@ -477,6 +484,10 @@ impl PartitionView {
     /// Publishes the index of the last applied entry.
     pub(crate) fn set_applied_index(&self, index: u64) {
         self.applied_index.store(index, Ordering::Release);
+    }
+
+    pub(crate) fn set_producer_bytes(&self, bytes: usize) {
+        self.producer_bytes.store(bytes as u64, Ordering::Relaxed);
     }
 
     /// Drops the oldest entry from memory; returns its bytes.

@@ -23,6 +23,7 @@ use crate::shard::leadership::announcer::Announcer;
 use crate::shard::leadership::wakes::WakeLimit;
 use crate::shard::log::checkpoint_queue::CheckpointQueue;
 use crate::shard::log::durability::Relaxation;
+use crate::shard::log::state_writes::StateWrites;
 use crate::shard::log::tails::Tails;
 use crate::shard::log::wal_writes::Positions;
 use crate::shard::log::writer::LogWriter;
@@ -84,6 +85,7 @@ pub struct Shard {
     /// This node has won a forced election of the metadata, with an image from below level 20.
     pub(super) is_suspension_due: bool,
     pub(super) checkpoints: CheckpointQueue,
+    pub(super) state_writes: StateWrites,
     /// Empty between the rounds, which reuse its memory.
     pub(super) ready: Ready<Command>,
 }
@@ -97,6 +99,7 @@ impl Shard {
     ) -> Self {
         Self {
             tails: Tails::new(&context.added_to_tails),
+            state_writes: StateWrites::new(context.config.get().wal_segment_bytes),
             peers: PeerSnapshot::new(context.me, Arc::default(), Reach::default()),
             context,
             raft,
@@ -223,6 +226,7 @@ impl Shard {
             ShardMessage::CleanSection(group, message) => self.on_section_message(group, message),
             ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
             ShardMessage::Sealed { groups } => self.checkpoint_in_turn(groups),
+            ShardMessage::CatchUp { reply } => drop(reply),
             ShardMessage::CheckpointMetadata { index, done } => self.checkpoint_metadata(index, done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
             ShardMessage::TakeOverMetadata(takeover) => self.take_over_metadata(takeover),

@@ -22,6 +22,7 @@ impl Shard {
     /// Does the periodic work that is due at this tick.
     pub(super) fn maintain(&mut self) {
         self.list_pairs();
+        self.write_waiting_states();
         self.announcer.announce_again(&self.context, &self.replicas);
         if self.ticks.is_multiple_of(STATUS_TICKS) {
             let idle = self.replicas.next_in_turn(IDLE_PER_STATUS);
@@ -48,6 +49,7 @@ impl Shard {
         }
         if self.ticks.is_multiple_of(FORGET_TICKS) {
             self.remove_excess_producers();
+            self.pack_idle_producers();
             self.forget_deleted_leaders();
         }
         if self.ticks.is_multiple_of(CHECKPOINT_TICKS) {

@@ -2,7 +2,7 @@
 
 use helix_raft::{GroupId, ReplicaId};
 
-use crate::partition::producers::ProducerBatch;
+use crate::partition::producers::ProducerTable;
 use crate::shard::core::Shard;
 use crate::shard::mailbox::{MemberStatus, QuorumStatus};
 use crate::shard::replicas::replica::Replica;
@@ -52,9 +52,9 @@ impl Shard {
         Some(QuorumStatus { leader: me, term: status.term, commit: status.commit, members })
     }
 
-    /// The last batch of every producer that a partition remembers.
-    pub(super) fn producers(&mut self, group: GroupId) -> Option<Vec<ProducerBatch>> {
+    /// The producers that a partition remembers.
+    pub(super) fn producers(&mut self, group: GroupId) -> Option<ProducerTable> {
         let partition = self.replicas.partition(group)?;
-        Some(partition.last_batches())
+        Some(partition.producers().clone())
     }
 }

@@ -97,8 +97,15 @@ async fn describe(
         broker.image().topic_named(&topic.name).cloned().ok_or(ResponseError::UnknownTopicOrPartition);
     let view = found.and_then(|topic| broker.view_of(&topic, number, -1)).map_err(refused)?;
     let producers = broker.producers(view.group).await.ok_or(refused(ResponseError::NotLeaderOrFollower))?;
+    let last_batches = if asked.only_open {
+        let transactions = view.transactions();
+        let open = transactions.producers().iter().filter(|(_, standing)| standing.open.is_some());
+        open.filter_map(|(id, _)| producers.last_batch(*id)).collect()
+    } else {
+        producers.last_batches()
+    };
     let mut states: BTreeMap<i64, ProducerState> =
-        producers.iter().map(|last| (last.producer_id, shape(last))).collect_map();
+        last_batches.iter().map(|last| (last.producer_id, shape(last))).collect_map();
     for (id, standing) in view.transactions().producers() {
         add_transactions(states.entry(*id).or_insert_with(|| unknown(*id)), standing);
     }

@@ -296,6 +296,10 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "Near the limit, requests wait or are refused: raise the property that sets the limit.",
             ),
             ("helix_budget_limit", "Compare with `helix_budget_used`."),
+            (
+                "helix_producer_state_bytes",
+                "If it is large, let applications keep their producers, or lower `producer.id.expiration.ms`.",
+            ),
             ("process_open_fds", ""),
             ("process_max_fds", "See `HelixTooManyOpenFiles`."),
             ("helix_metrics_series_left_out", ""),
@@ -405,6 +409,7 @@ fn exported() -> String {
         groups: 1,
         level: 1,
         unknown_messages: 0,
+        producer_bytes: 0,
         budgets: budgets.clone(),
     });
     metrics.watch_disk_traffic(|| Some(DiskTraffic::default()));

@@ -828,6 +828,7 @@ mod tests {
             groups: 12,
             level: 2,
             unknown_messages: 3,
+            producer_bytes: 55,
             budgets: vec![BudgetSample { name: "produce", used: 5, limit: 10 }],
         });
         assert_line(&metrics, "helix_wal_syncs_total 3");
@@ -841,6 +842,7 @@ mod tests {
         metrics.watch_certificates(|| vec![CertificateInUse { listener: "SSL".into(), expires_s: 17 }]);
         assert_line(&metrics, "helix_certificate_expires_seconds{listener=\"SSL\"} 17");
         assert_line(&metrics, "helix_groups 12");
+        assert_line(&metrics, "helix_producer_state_bytes 55");
         assert_line(&metrics, "helix_budget_used{budget=\"produce\"} 5");
         assert_line(&metrics, "helix_budget_limit{budget=\"produce\"} 10");
     }

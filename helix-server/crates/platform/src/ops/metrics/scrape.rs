@@ -25,6 +25,8 @@ pub struct NodeSample {
     pub level: u16,
     /// Ignored messages of a kind that only a later release knows.
     pub unknown_messages: u64,
+    /// The memory of the idempotent producers that the partitions remember.
+    pub producer_bytes: u64,
     /// Memory by budget.
     pub budgets: Vec<BudgetSample>,
     /// Ways in, and whether they are open to everyone.
@@ -112,6 +114,9 @@ impl Collector for NodeCollector {
             MetricType::Gauge,
         )?;
         gauge(sample.level.into()).encode(level)?;
+        let help = "Memory of the idempotent producers that this node's partitions remember";
+        let producers = encoder.encode_descriptor("producer_state_bytes", help, None, MetricType::Gauge)?;
+        gauge(sample.producer_bytes).encode(producers)?;
         let unknown = encoder.encode_descriptor(
             "peer_messages_unknown",
             "Messages from nodes of a later release that this one does not know and has ignored",

@@ -6,6 +6,7 @@
 pub mod attachments;
 pub mod console_sessions;
 pub(crate) mod deleted_topics;
+pub(crate) mod encoded_parts;
 pub mod forgotten_groups;
 pub mod group_configs;
 pub mod hosted;

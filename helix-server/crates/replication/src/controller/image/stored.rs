@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use helix_platform::ids::NodeId;
 use helix_platform::levels::{Level, Levels};
 use helix_platform::security::quota::QuotaTable;
@@ -13,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::encoded_parts::{EncodedParts, bytes};
 use super::topics::Topics;
 use super::{ClusterImage, TopicImage};
 use crate::controller::access::Access;
@@ -202,9 +204,9 @@ fn has_replicas(topic: &TopicImage) -> bool {
 
 impl ClusterImage {
     /// Encodes the image as a checkpoint.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode_with(&self, encoded: &mut EncodedParts) -> Vec<Bytes> {
         if self.levels.helix() == Level::FIRST {
-            return encode_as(
+            let whole = encode_as(
                 WHOLE,
                 &WholeImage {
                     brokers: &self.brokers,
@@ -215,16 +217,26 @@ impl ClusterImage {
                     broker_configs: &self.broker_configs,
                 },
             );
+            return vec![whole.into()];
         }
-        let part = |part: Part| (part as u8, Part::VERSION, self.encode_part(part));
-        encode_as(IN_PARTS, &Part::at(self.levels.helix()).iter().copied().map(part).collect::<Vec<_>>())
+        // The bytes are those of a list with the number, the version and the bytes of each part.
+        let parts = Part::at(self.levels.helix());
+        let mut chunks = vec![encode_as(IN_PARTS, &parts.len()).into()];
+        for &part in parts {
+            let content = self.encode_part(part, encoded);
+            chunks.push(bytes(&(part as u8, Part::VERSION, content.iter().map(Bytes::len).sum::<usize>())));
+            chunks.extend(content);
+        }
+        chunks
     }
 
-    fn encode_part(&self, part: Part) -> Vec<u8> {
-        fn bytes<T: Serialize>(value: &T) -> Vec<u8> {
-            postcard::to_vec(value).expect("plain owned data always serialises into a growing buffer")
-        }
-        match part {
+    #[cfg(test)]
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.encode_with(&mut EncodedParts::default()).concat()
+    }
+
+    fn encode_part(&self, part: Part, encoded: &mut EncodedParts) -> Vec<Bytes> {
+        vec![match part {
             Part::Ids => {
                 let Self { next_group, next_producer_id, epochs_from_zero, .. } = *self;
                 let epochs_from_zero = epochs_from_zero.unwrap_or(GroupId(next_group));
@@ -232,12 +244,12 @@ impl ClusterImage {
             }
             Part::Nodes => bytes(&(&self.brokers, &self.details)),
             Part::Disks => bytes(&(&self.disks, &self.retired)),
-            Part::Topics => bytes(&self.topics),
+            Part::Topics => return encoded.topics(&self.topics),
             Part::Configs => bytes(&self.broker_configs),
             Part::Levels => bytes(&self.levels),
             Part::Voters => bytes(&self.voters),
-            Part::Access => bytes(&self.access),
-            Part::Quotas => bytes(&self.quotas),
+            Part::Access => return encoded.access(&self.access),
+            Part::Quotas => encoded.quotas(&self.quotas),
             Part::Takeovers => bytes(&self.takeovers),
             Part::GroupConfigs => bytes(&self.group_configs),
             Part::Moves => bytes(&(&self.moves, &self.nodes)),
@@ -250,7 +262,7 @@ impl ClusterImage {
             Part::HistoryDeletions => bytes(&self.history_deletions),
             Part::Recoveries => bytes(&self.recoveries),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
-        }
+        }]
     }
 
     /// Decodes a checkpoint of this release or an earlier one.
@@ -466,6 +478,18 @@ mod tests {
         image.nodes.changing.insert(partition.replicas[0].node, NodeState::Draining);
         image.nodes.removed.insert(ReplicaId(77), NodeId(77));
         image
+    }
+
+    #[test]
+    fn a_checkpoint_encodes_again_what_has_changed_and_shares_the_rest() {
+        let (mut encoded, mut image) = (EncodedParts::default(), with_quotas());
+        let (first, second) = (image.encode_with(&mut encoded), image.encode_with(&mut encoded));
+        let shared = first.iter().zip(&second).filter(|(a, b)| !a.is_empty() && a.as_ptr() == b.as_ptr());
+        assert!(shared.count() > 3, "topics, users, ACLs and quotas");
+        image.topics.remove(image.topic_named("a").unwrap().topic_id);
+        *Arc::make_mut(&mut image.quotas) = QuotaTable::default();
+        image.access = with_access().access;
+        assert_eq!(ClusterImage::decode(&image.encode_with(&mut encoded).concat()).unwrap(), image);
     }
 
     #[test]

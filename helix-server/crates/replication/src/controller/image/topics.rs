@@ -106,6 +106,11 @@ impl Topics {
         self.by_id.iter().flat_map(|part| part.values())
     }
 
+    /// The same in the parts that images share.
+    pub(super) fn parts(&self) -> &[Arc<BTreeMap<Uuid, Arc<TopicImage>>>] {
+        &self.by_id
+    }
+
     pub(crate) fn get(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
         self.by_id[part_of_id(id)].get(&id)
     }
@@ -166,18 +171,21 @@ impl Topics {
     }
 }
 
+/// Walks both maps side by side, because a look-up of each topic would cost several times as much.
 fn changes_of_part(
     before: &BTreeMap<Uuid, Arc<TopicImage>>,
     now: &BTreeMap<Uuid, Arc<TopicImage>>,
 ) -> Vec<TopicChange> {
-    let deleted = before.iter().filter(|(id, _)| !now.contains_key(id));
-    let deleted = deleted.map(|(_, topic)| TopicChange { before: Some(Arc::clone(topic)), now: None });
-    let changed = now.iter().filter_map(|(id, topic)| {
-        let before = before.get(id);
-        let same = before.is_some_and(|before| Arc::ptr_eq(before, topic));
-        (!same).then(|| TopicChange { before: before.cloned(), now: Some(Arc::clone(topic)) })
-    });
-    deleted.chain(changed).collect()
+    let gone = |(_, topic): (_, &Arc<TopicImage>)| TopicChange { before: Some(Arc::clone(topic)), now: None };
+    let (mut earlier, mut deleted, mut changed) = (before.iter().peekable(), Vec::new(), Vec::new());
+    for (id, topic) in now {
+        deleted.extend(std::iter::from_fn(|| earlier.next_if(|(other, _)| *other < id)).map(gone));
+        let before = earlier.next_if(|(other, _)| *other == id).map(|(_, before)| before);
+        if !before.is_some_and(|before| Arc::ptr_eq(before, topic)) {
+            changed.push(TopicChange { before: before.cloned(), now: Some(Arc::clone(topic)) });
+        }
+    }
+    deleted.into_iter().chain(earlier.map(gone)).chain(changed).collect()
 }
 
 /// Serializes the topics as a map from ids to topics.

@@ -1,8 +1,9 @@
 //! A partition's state as of an index, so that a restart does not replay the whole log.
 
-use helix_platform::versioned::{self, VersionedError};
+use bytes::Bytes;
+use helix_platform::versioned::{self, FORMAT_VERSION, VersionedError};
 use helix_raft::{Index, Term, planted};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use thiserror::Error;
 
 use super::Partition;
@@ -40,7 +41,7 @@ const WITH_TRANSACTIONS: u8 = 3;
 const WITH_UNLISTED: u8 = 4;
 
 /// The stored form.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 struct Stored {
     applied: Index,
     next_offset: i64,
@@ -80,21 +81,13 @@ impl PartitionCheckpoint {
         }
     }
 
-    /// Encodes the checkpoint.
+    /// Encodes the checkpoint as a [`Stored`], in chunks.
     #[must_use]
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut producers = Vec::new();
-        self.producers.encode(&mut producers);
+    pub(crate) fn encode(&self) -> Vec<Bytes> {
         let mut epochs = Vec::new();
         self.epochs.encode(&mut epochs);
-        let stored = Stored {
-            applied: self.applied,
-            next_offset: self.next_offset,
-            log_start: self.log_start,
-            producers,
-            epochs,
-        };
-        let encoded = versioned::encode(&stored);
+        let position = (self.applied, self.next_offset, self.log_start);
+        let encoded = versioned::encode_around(FORMAT_VERSION, &position, self.producers.encode(), &epochs);
         let unlisted_below = self.transactions.unlisted_below;
         match self.compactable {
             _ if unlisted_below > 0 && !planted("unlisted-aborts-forgotten") => versioned::extend(

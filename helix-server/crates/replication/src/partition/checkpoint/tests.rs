@@ -124,7 +124,7 @@ fn a_state_as_of_an_earlier_entry_excludes_later_ones() {
     let sequences =
         |id| early.producers.get(id).expect("known").batches().map(|b| b.first_sequence).collect::<Vec<_>>();
     assert_eq!(sequences(1), [0, 1]);
-    assert_eq!(sequences(2), [0; 0]);
+    assert_eq!(early.producers.get(2), None);
     assert_eq!(early.epochs.latest(), Some(1));
 }
 
@@ -156,10 +156,10 @@ proptest! {
         apply(&mut whole, &log);
         let cut = back.index(log.len() + 1);
         let early = back_to(whole.checkpoint(), cut.checked_sub(1).map(|last| &log[last]));
-        let mut again = partition(PartitionCheckpoint::decode(&early.encode(), 0).expect("just written"));
+        let mut again = partition(PartitionCheckpoint::decode(&early.encode().concat(), 0).expect("just written"));
         apply(&mut again, &log[cut..]);
         let (whole, again) = (whole.checkpoint(), again.checkpoint());
         prop_assert_eq!(again.producers.len(), whole.producers.len());
-        prop_assert_eq!(again.encode(), whole.encode(), "{:?} is not {:?}", again, whole);
+        prop_assert_eq!(again.encode().concat(), whole.encode().concat(), "{:?} is not {:?}", again, whole);
     }
 }

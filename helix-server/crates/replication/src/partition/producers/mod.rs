@@ -7,9 +7,12 @@
 
 mod codec;
 mod line;
+mod packed;
+mod pages;
 mod refusals;
 mod repeats;
 mod routes;
+mod state;
 mod table;
 
 use std::collections::{HashMap, VecDeque};
@@ -27,8 +30,9 @@ pub use self::repeats::Origin;
 pub(crate) use self::repeats::Repeats;
 pub(crate) use self::routes::Routes;
 pub use self::routes::{CallTimes, Route, Transit};
+pub(crate) use self::state::{KEPT_BATCHES, ProducerState};
+use self::table::Expiry;
 pub use self::table::ProducerTable;
-pub(crate) use self::table::{KEPT_BATCHES, ProducerState};
 
 /// A batch of an idempotent producer, with its offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,7 +164,7 @@ struct PendingBatch {
 impl Producers {
     /// The state after a restart from a checkpoint.
     pub(crate) fn new(table: ProducerTable) -> Self {
-        let restored_ms = table.producers.values().map(|it| it.last_active_ms).min().unwrap_or(0);
+        let restored_ms = table.earliest_active_ms().unwrap_or(0);
         Self { table, overlay: HashMap::new(), restored_ms, lost_at: None, routes: Routes::default() }
     }
 
@@ -173,6 +177,7 @@ impl Producers {
     pub(crate) fn decide(&self, claim: &SequenceClaim) -> Decision {
         let pending = self.overlay.get(&claim.producer_id);
         let committed = self.table.get(claim.producer_id);
+        let committed = committed.as_deref();
         let last_pending = pending.and_then(VecDeque::back).map(|pending| &pending.batch);
         let Some(current_epoch) =
             last_pending.map(|batch| batch.epoch).or(committed.map(|state| state.epoch))
@@ -185,7 +190,7 @@ impl Producers {
         if claim.epoch > current_epoch {
             return if claim.first_sequence == 0 { Decision::Append } else { reject_gap(claim) };
         }
-        if let Some(duplicate) = self.find_duplicate(claim) {
+        if let Some(duplicate) = self.find_duplicate(claim, committed) {
             return duplicate;
         }
         let Some(last) = last_pending.or_else(|| committed.and_then(ProducerState::last_batch)) else {
@@ -209,7 +214,7 @@ impl Producers {
     /// As in Kafka, a batch is a duplicate if a remembered batch has the same first and last sequence.
     /// Comparing the records' timestamps as well would refuse valid retries, because kafkajs sets new
     /// timestamps when it sends records again.
-    fn find_duplicate(&self, claim: &SequenceClaim) -> Option<Decision> {
+    fn find_duplicate(&self, claim: &SequenceClaim, committed: Option<&ProducerState>) -> Option<Decision> {
         let same = |batch: &ProducerBatch| {
             (batch.epoch, batch.first_sequence, batch.last_sequence)
                 == (claim.epoch, claim.first_sequence, claim.last_sequence())
@@ -222,8 +227,7 @@ impl Producers {
                 timestamp_ms: pending.batch.timestamp_ms,
             });
         }
-        let state = self.table.get(claim.producer_id)?;
-        state.batches().find(|batch| same(batch)).map(|batch| Decision::DuplicateCommitted {
+        committed?.batches().find(|batch| same(batch)).map(|batch| Decision::DuplicateCommitted {
             base_offset: batch.base_offset,
             timestamp_ms: batch.timestamp_ms,
         })
@@ -273,18 +277,19 @@ impl Producers {
     /// Producers without a batch applied in the last `limit_ms` and without pending ones, in ascending order.
     /// Only the leader uses its clock, to propose their removal; all replicas then remove them alike.
     pub(crate) fn expired(&self, now_ms: i64, limit_ms: i64) -> Vec<i64> {
-        let mut expired = self.table.expired(now_ms, limit_ms);
         // A start resets the ages. If starts follow each other within the limit, only timestamps tell them.
-        if now_ms.saturating_sub(self.restored_ms) > TIMESTAMPS_COUNT_AFTER_MS {
-            let is_old =
-                |batch: &ProducerBatch| (0..now_ms.saturating_sub(limit_ms)).contains(&batch.timestamp_ms);
-            let silent = self.table.producers.iter().filter(|(_, it)| it.last_active_ms <= self.restored_ms);
-            expired.extend(silent.filter(|(_, it)| it.last_batch().is_some_and(is_old)).map(|(id, _)| *id));
-            expired.sort_unstable();
-            expired.dedup();
-        }
+        let timestamps_count = now_ms.saturating_sub(self.restored_ms) > TIMESTAMPS_COUNT_AFTER_MS;
+        let mut expired = self.table.expired(Expiry {
+            before_ms: now_ms.saturating_sub(limit_ms),
+            silent_since_ms: timestamps_count.then_some(self.restored_ms),
+        });
         expired.retain(|producer_id| !self.overlay.contains_key(producer_id));
         expired
+    }
+
+    /// See [`ProducerTable::pack_idle`].
+    pub(crate) fn pack_idle(&mut self, now_ms: i64) -> usize {
+        self.table.pack_idle(now_ms)
     }
 
     /// Applies the committed removal of these producers at `index`. A producer that has become active again,

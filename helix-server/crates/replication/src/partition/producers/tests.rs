@@ -117,6 +117,12 @@ fn a_producer_whose_batches_are_lost_may_continue() {
 }
 
 #[test]
+fn a_producer_whose_batches_are_lost_still_fences() {
+    let producers = Producers::new(committed(&[claim(1, 3, 0, 1)]).table().clone().back_to(0, 0));
+    assert_eq!(producers.decide(&claim(1, 2, 0, 1)), rejected(SequenceError::InvalidProducerEpoch));
+}
+
+#[test]
 fn an_unknown_producer_may_start_at_any_sequence_unless_a_batch_was_refused() {
     let producers = Producers::default();
     assert_eq!(producers.decide(&claim(1, 0, 5, 1)), Decision::Append);
@@ -131,7 +137,7 @@ fn an_expired_producer_may_continue() {
     assert!(producers.expired(DAY_MS, DAY_MS).is_empty());
     assert_eq!(producers.expired(DAY_MS + 1, DAY_MS), [1]);
     producers.remove(2, &[1]);
-    assert!(producers.table().is_empty());
+    assert_eq!(producers.table().len(), 0);
     let next = claim(1, 0, 5, 5);
     let refused_before = SequenceClaim { after_rejection: true, ..next };
     assert_eq!(producers.decide(&refused_before), rejected(SequenceError::AfterRejection));
@@ -222,6 +228,7 @@ enum Step {
     Claim(SequenceClaim),
     Next { count: i32 },
     Commit,
+    Idle,
     LoseLeadership,
     Restart,
 }
@@ -233,6 +240,7 @@ fn step() -> impl Strategy<Value = Step> {
         }),
         5 => (1_i32..4).prop_map(|count| Step::Next { count }),
         4 => Just(Step::Commit),
+        2 => Just(Step::Idle),
         1 => Just(Step::LoseLeadership),
         1 => Just(Step::Restart),
     ]
@@ -268,14 +276,14 @@ proptest! {
                         producers.commit(model.committed as u64, &[*batch], 0);
                     }
                 }
+                Step::Idle => _ = producers.pack_idle(DAY_MS),
                 Step::LoseLeadership => {
                     model.batches.truncate(model.committed);
                     producers.drop_overlay();
                 }
                 Step::Restart => {
                     model.batches.truncate(model.committed);
-                    let mut checkpoint = Vec::new();
-                    producers.table().encode(&mut checkpoint);
+                    let checkpoint = producers.table().encode().concat();
                     producers = Producers::new(ProducerTable::decode(&checkpoint, 0).expect("just written"));
                 }
             }
@@ -292,8 +300,7 @@ proptest! {
             table.apply(index, &[batch_of(&claim(id, epoch, first & i32::MAX, count), index as i64)], 5);
         }
         table.remove(100, &removed);
-        let mut bytes = Vec::new();
-        table.encode(&mut bytes);
+        let bytes = table.encode().concat();
         prop_assert_eq!(ProducerTable::decode(&bytes, 5), Ok(table));
         for end in 0..bytes.len() {
             prop_assert!(ProducerTable::decode(&bytes[..end], 5).is_err());
@@ -307,9 +314,7 @@ proptest! {
             *version = 1;
         }
         if let Ok(table) = ProducerTable::decode(&bytes, 0) {
-            let mut again = Vec::new();
-            table.encode(&mut again);
-            prop_assert_eq!(again, bytes);
+            prop_assert_eq!(ProducerTable::decode(&table.encode().concat(), 0), Ok(table));
         }
     }
 }
@@ -318,9 +323,9 @@ proptest! {
 fn producers_expire_although_their_node_restarts_daily() {
     let start_ms = 10 * DAY_MS;
     let stamped = |id, timestamp_ms| ProducerBatch { timestamp_ms, ..batch_of(&claim(id, 0, 0, 1), id) };
-    let (mut table, mut stored) = (ProducerTable::default(), Vec::new());
+    let mut table = ProducerTable::default();
     table.apply(1, &[stamped(1, 5), stamped(2, start_ms), stamped(3, -1), stamped(4, 5)], 0);
-    table.encode(&mut stored);
+    let stored = table.encode().concat();
     let mut producers = Producers::new(ProducerTable::decode(&stored, start_ms).unwrap());
     producers.commit(2, &[stamped(4, 5)], start_ms + 1);
     assert!(producers.expired(start_ms + 60_000, DAY_MS).is_empty());
@@ -354,4 +359,100 @@ fn a_producer_may_skip_sequences_once_after_records_were_given_up() {
     assert_eq!(producers.decide(&sent(2)), Decision::Append);
     producers.append_pending(3, stored(2));
     assert_eq!(producers.decide(&sent(4)), Decision::Reject(SequenceError::OutOfOrder));
+}
+
+/// A table in which each of these producers has written one batch, at the offset and time of its id.
+fn one_batch_each(ids: impl Iterator<Item = i64>) -> ProducerTable {
+    let mut table = ProducerTable::default();
+    for (index, id) in (1..).zip(ids) {
+        table.apply(index, &[batch_of(&claim(id, 0, 0, 1), id)], id);
+    }
+    table
+}
+
+#[test]
+fn idle_producers_take_little_memory_and_their_retries_are_recognised() {
+    // Three nodes hand out ids in blocks.
+    let ids = (0..30_000).map(|number| number % 3 * 10_000 + number / 3);
+    let mut producers = Producers::new(one_batch_each(ids));
+    producers.pack_idle(DAY_MS);
+    assert!(producers.table().memory_bytes() < 30_000 * 60, "{}", producers.table().memory_bytes());
+    for id in 0..30_000 {
+        let duplicate = Decision::DuplicateCommitted { base_offset: id, timestamp_ms: id * 10 };
+        assert_eq!(producers.decide(&claim(id, 0, 0, 1)), duplicate);
+    }
+}
+
+#[test]
+fn a_checkpoint_encodes_only_the_page_that_has_changed() {
+    let mut table = one_batch_each(0..30_000);
+    table.pack_idle(DAY_MS);
+    let before = table.encode();
+    table.apply(40_000, &[batch_of(&claim(777, 0, 1, 1), 30_000)], DAY_MS);
+    let after = table.encode();
+    let new = after.iter().filter(|chunk| before.iter().all(|old| old.as_ptr() != chunk.as_ptr()));
+    assert_eq!(new.count(), 2, "the head and one page");
+    assert_eq!(after.concat().len(), before.concat().len() + 32);
+}
+
+#[test]
+fn a_packed_producer_that_writes_again_does_not_expire() {
+    let mut producers = Producers::new(one_batch_each(0..3));
+    assert_eq!(producers.pack_idle(DAY_MS), 3);
+    producers.commit(9, &[batch_of(&claim(1, 0, 1, 1), 3)], DAY_MS);
+    assert_eq!(producers.expired(DAY_MS + 10, DAY_MS), [0, 2]);
+}
+
+#[test]
+fn the_unused_fields_of_earlier_releases_are_skipped() {
+    let stored = [
+        &[1][..],
+        &9_u64.to_be_bytes(),
+        &[1, 0, 0, 0, 1],
+        &4_i64.to_be_bytes(),
+        &[0, 0, 0, 1],
+        &7_i64.to_be_bytes(),
+        &[0, 3, 0, 0, 0, 99, 1],
+        &[0, 0, 0, 99, 0, 0, 0, 100],
+        &[50_i64, 51, 500].map(i64::to_be_bytes).concat(),
+    ];
+    let table = ProducerTable::decode(&stored.concat(), 0).unwrap();
+    assert_eq!(table.last_batches(), [batch_of(&claim(7, 3, 99, 2), 50)]);
+}
+
+proptest! {
+    #[test]
+    fn pages_hold_what_a_map_would(
+        runs in prop::collection::vec((0_i64..900, 1_i64..300, 0_u8..4), 1..12),
+        cut in 0_i64..2000,
+    ) {
+        let (mut table, mut offset) = (ProducerTable::default(), 0);
+        let mut model = std::collections::BTreeMap::<i64, Vec<ProducerBatch>>::new();
+        for (index, (first, count, action)) in (1..).zip(runs) {
+            let ids = Vec::from_iter((first..first + count).rev());
+            if action == 0 {
+                table.remove(index, &ids);
+                model.retain(|id, _| !ids.contains(id));
+                continue;
+            }
+            let batches = Vec::from_iter((offset..).zip(&ids).map(|(at, id)| batch_of(&claim(*id, 0, 0, 1), at)));
+            offset += count;
+            table.apply(index, &batches, 0);
+            for batch in batches {
+                model.entry(batch.producer_id).or_default().push(batch);
+            }
+            if action > 1 {
+                table.pack_idle(DAY_MS);
+            }
+        }
+        let earlier = table.clone().back_to(0, cut);
+        prop_assert_eq!(table.len(), model.len());
+        for (id, all) in model {
+            let mut kept = all[all.len().saturating_sub(KEPT_BATCHES)..].to_vec();
+            prop_assert_eq!(&Vec::from_iter(table.get(id).unwrap().batches()), &kept);
+            kept.retain(|batch| batch.base_offset < cut);
+            let left = earlier.get(id).map(|state| Vec::from_iter(state.batches()));
+            prop_assert_eq!(left, Some(kept).filter(|it| !it.is_empty()));
+        }
+    }
 }

@@ -275,7 +275,7 @@ proptest! {
         leader.commit();
         let (whole, first) = (leader.0.checkpoint(), start.index(leader.1.len()));
         let (offset, end) = (leader.1[first].base_offset.0 as i64, whole.next_offset);
-        let snapshot = whole.clone().back_to(Index(first as u64), 2, offset).encode();
+        let snapshot = whole.clone().back_to(Index(first as u64), 2, offset).encode().concat();
         let mut follower = replica(PartitionCheckpoint::decode(&snapshot, 0).unwrap());
         for (index, command) in (1..).zip(&leader.1).skip(first) {
             follower.apply(Index(index), TERM, command, 0);
@@ -329,7 +329,7 @@ async fn old_aborts_leave_memory_and_checkpoints_and_readers_still_learn_of_them
     let (wal, complete) = (stored(&leader, &FaultyDisk::new(1)), replica(leader.0.checkpoint()));
     assert_eq!(aborted(&complete, 0..18_004).unwrap().len(), 6002);
     leader.0.view().transactions().unlist_aborted(10);
-    let checkpoint = leader.0.checkpoint().encode();
+    let checkpoint = leader.0.checkpoint().encode().concat();
     assert!(checkpoint.len() < 1000, "{}", checkpoint.len());
 
     let restarted = replica(PartitionCheckpoint::decode(&checkpoint, 0).unwrap());

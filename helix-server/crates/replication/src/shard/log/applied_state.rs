@@ -1,5 +1,6 @@
 //! Takes the state of an open replica for a checkpoint or a snapshot.
 
+use bytes::Bytes;
 use helix_platform::entry::Command;
 use helix_raft::{GroupId, Index, MultiRaft, Snapshot, Term};
 use helix_wal::{Offset, Record};
@@ -9,7 +10,11 @@ use crate::shard::replicas::replica::Replica;
 
 impl Replica {
     /// The state of a group as of its last applied entry; `None` if its log does not reach that entry.
-    pub(crate) fn checkpoint(&self, group: GroupId, raft: &MultiRaft<Command>) -> Option<GroupCheckpoint> {
+    pub(crate) fn checkpoint(
+        &self,
+        group: GroupId,
+        raft: &MultiRaft<Command>,
+    ) -> Option<GroupCheckpoint<Vec<Bytes>>> {
         let membership = raft.membership_at(group, self.applied())?;
         Some(GroupCheckpoint { membership, state: self.machine.state() })
     }

@@ -1,11 +1,12 @@
 //! The payload of a checkpoint or snapshot record: the state machine and the configuration in force, both as
 //! of the record's index.
 
+use bytes::Bytes;
 use helix_platform::entry::{Command, EntryTag, NO_TIMESTAMP, ToWal};
-use helix_platform::versioned::{self, VersionedError};
+use helix_platform::versioned::{self, FORMAT_VERSION, VersionedError};
 use helix_raft::{GroupId, Index, Membership, Snapshot, Term};
 use helix_wal::{Offset, Payload, Record, RecordKind, RecoveredGroup};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::partition::compaction::clean_section::CleanSection;
 use crate::shard::log::entries::snapshot_record;
@@ -14,30 +15,36 @@ use crate::shard::replicas::replica::Replica;
 /// The version of a snapshot that a [`CleanSection`] follows. All others keep version 1.
 const WITH_CLEAN_SECTION: u8 = 2;
 
-/// The state of a group as of an applied index.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GroupCheckpoint {
+/// The state of a group as of an applied index. It is read as one piece, and written from chunks.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub(crate) struct GroupCheckpoint<State = Vec<u8>> {
     /// The configuration at that index. The entry that set it may have been reclaimed by the next start.
     pub(crate) membership: Membership,
     /// The state machine, in its own encoding.
-    pub(crate) state: Vec<u8>,
+    pub(crate) state: State,
 }
 
-impl GroupCheckpoint {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        versioned::encode(self)
+impl GroupCheckpoint<Vec<Bytes>> {
+    fn encode(&self) -> Payload {
+        Payload::from_chunks(versioned::encode_around(
+            FORMAT_VERSION,
+            &self.membership,
+            self.state.clone(),
+            &(),
+        ))
     }
 
     /// Makes a snapshot of a checkpoint as of `index`. The log then begins after `index`, at offset
     /// `next_offset`.
     pub(crate) fn into_snapshot(self, index: Index, term: Term, next_offset: Offset) -> Snapshot<Command> {
-        let payload = Payload::from_chunks(vec![self.encode().into()]);
-        let payload = Command::without_offsets(EntryTag::LogStart, next_offset, payload);
+        let payload = Command::without_offsets(EntryTag::LogStart, next_offset, self.encode());
         Snapshot { index, term, membership: self.membership, payload }
     }
+}
 
+impl GroupCheckpoint {
     /// # Errors
-    /// If [`Self::encode`] cannot have written these bytes.
+    /// If these bytes are not the payload of a checkpoint or snapshot.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, VersionedError> {
         Ok(versioned::decode_extended::<Self, CleanSection>(bytes, WITH_CLEAN_SECTION)?.0)
     }
@@ -55,9 +62,8 @@ pub(crate) fn snapshot_with_section(
     if !section.exists() {
         return record;
     }
-    let payload = Payload::from_chunks(vec![
-        versioned::extend(&record.payload.to_bytes(), WITH_CLEAN_SECTION, section).into(),
-    ]);
+    let payload =
+        Payload::from_chunks(versioned::extend(record.payload.chunks(), WITH_CLEAN_SECTION, section));
     Record { payload, ..record }
 }
 
@@ -74,7 +80,11 @@ pub(crate) fn stored_section(recovered: &RecoveredGroup) -> Option<CleanSection>
 }
 
 /// The WAL record of a checkpoint as of the last entry that the replica has applied.
-pub(crate) fn checkpoint_record(group: GroupId, replica: &Replica, checkpoint: &GroupCheckpoint) -> Record {
+pub(crate) fn checkpoint_record(
+    group: GroupId,
+    replica: &Replica,
+    checkpoint: &GroupCheckpoint<Vec<Bytes>>,
+) -> Record {
     Record {
         group: group.to_wal(),
         kind: RecordKind::Checkpoint,
@@ -84,6 +94,6 @@ pub(crate) fn checkpoint_record(group: GroupId, replica: &Replica, checkpoint: &
         base_offset: replica.track.committed_offset(),
         offset_count: 0,
         max_timestamp_ms: NO_TIMESTAMP,
-        payload: Payload::from_chunks(vec![checkpoint.encode().into()]),
+        payload: checkpoint.encode(),
     }
 }

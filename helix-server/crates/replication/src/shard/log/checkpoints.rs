@@ -17,15 +17,25 @@ use crate::shard::replicas::replica::Replica;
 impl Shard {
     /// Queues the groups of a full segment, and writes the checkpoints that are due.
     pub(crate) fn checkpoint_in_turn(&mut self, groups: Vec<GroupId>) {
-        let mut next_checkpoint = |group| self.replicas.get_mut(group)?.next_checkpoint(group, &self.raft);
-        let mut records = Vec::from_iter(
-            groups.contains(&METADATA_GROUP).then(|| next_checkpoint(METADATA_GROUP)).flatten(),
-        );
+        if groups.contains(&METADATA_GROUP) {
+            self.checkpoint_groups(&[METADATA_GROUP]);
+        }
         let parts = CHECKPOINT_PARTS * self.context.shards.count() as u64;
         self.checkpoints.begin_round(groups, self.context.config.get().wal_segment_bytes / parts);
-        while let Some(group) = self.checkpoints.take_due() {
-            records
-                .extend(next_checkpoint(group).inspect(|it| self.checkpoints.spend(it.payload.len() as u64)));
+        self.write_due_checkpoints();
+    }
+
+    /// Writes as many of the checkpoints that are due as this tick has room for.
+    pub(super) fn write_due_checkpoints(&mut self) {
+        let mut records = Vec::new();
+        while self.state_writes.has_room()
+            && let Some(group) = self.checkpoints.take_due()
+        {
+            let replica = self.replicas.get_mut(group);
+            let Some(record) = replica.and_then(|it| it.next_checkpoint(group, &self.raft)) else { continue };
+            self.checkpoints.spend(record.payload.len() as u64);
+            self.state_writes.count(&record);
+            records.push(record);
         }
         write_checkpoints(&self.context, records);
     }
@@ -34,7 +44,8 @@ impl Shard {
     pub(crate) fn checkpoint_groups(&mut self, groups: &[GroupId]) {
         let next_checkpoint =
             |&group: &GroupId| self.replicas.get_mut(group)?.next_checkpoint(group, &self.raft);
-        write_checkpoints(&self.context, groups.iter().filter_map(next_checkpoint).collect());
+        let records = groups.iter().filter_map(next_checkpoint).collect();
+        write_checkpoints(&self.context, records);
     }
 
     /// Replaces a damaged snapshot or checkpoint, while the state is still in memory.

@@ -10,7 +10,7 @@ use super::checkpoint::{checkpoint_record, snapshot_with_section};
 use crate::partition::compaction::clean_section::{CleanSection, CleanedSegmentId};
 use crate::partition::reader::limits;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::{LogStartMessage, SectionMessage, ShardMessage};
+use crate::shard::mailbox::{FirstKept, LogStartMessage, SectionMessage, ShardMessage};
 use crate::shard::replicas::replica::Replica;
 
 impl Shard {
@@ -19,8 +19,9 @@ impl Shard {
             LogStartMessage::DeleteRecords(request) => self.on_delete_records(group, request),
             LogStartMessage::Advance { log_start } => self.advance_log_start(group, log_start),
             LogStartMessage::OfLeader { epoch, log_start } => self.follow_log_start(group, epoch, log_start),
-            LogStartMessage::FirstKeptFound { generation, index, base_offset } => {
-                self.on_first_kept_found(group, generation, index, base_offset);
+            LogStartMessage::FirstKeptFound(found) => {
+                self.state_writes.waiting_starts.push_back((group, found));
+                self.write_waiting_starts();
             }
             LogStartMessage::Recorded { index, term, obsolete } => {
                 self.on_log_start_recorded(group, index, term, &obsolete);
@@ -40,8 +41,8 @@ impl Shard {
             match limits::first_kept(&wal, group, log_start) {
                 Ok(Some(found)) => {
                     let (index, base_offset) = found.min((applied.next(), next_offset));
-                    let found = LogStartMessage::FirstKeptFound { generation, index, base_offset };
-shards.send(group, ShardMessage::LogStart(group, found));
+                    let found = LogStartMessage::FirstKeptFound(FirstKept { generation, index, base_offset });
+                    shards.send(group, ShardMessage::LogStart(group, found));
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -52,14 +53,17 @@ shards.send(group, ShardMessage::LogStart(group, found));
         });
     }
 
+    pub(super) fn write_waiting_starts(&mut self) {
+        while self.state_writes.has_room()
+            && let Some((group, found)) = self.state_writes.waiting_starts.pop_front()
+        {
+            self.guarded(group, |shard| shard.begin_log_at(group, found));
+        }
+    }
+
     /// Lets the WAL reclaim the entries and cleaned segments before the first entry that is kept.
-    fn on_first_kept_found(
-        &mut self,
-        group: GroupId,
-        generation: u64,
-        first_kept: Index,
-        base_offset: Offset,
-    ) {
+    fn begin_log_at(&mut self, group: GroupId, found: FirstKept) {
+        let FirstKept { generation, index: first_kept, base_offset } = found;
         let Some(replica) = self.replicas.get(group).filter(|replica| replica.generation == generation)
         else {
             return;
@@ -143,6 +147,7 @@ shards.send(group, ShardMessage::LogStart(group, found));
         }
         let shards = self.context.shards.clone();
         let durability = if has_cleaned_segments { Durability::Synced } else { Durability::PageCache };
+        records.iter().for_each(|record| self.state_writes.count(record));
         self.context.dir(group).append(records, durability, move |result| match result {
             Ok(()) => {
                 let recorded = LogStartMessage::Recorded { index, term, obsolete };

@@ -13,6 +13,7 @@ mod log_start;
 mod retention;
 mod room;
 mod snapshots;
+pub(super) mod state_writes;
 pub(super) mod tails;
 pub(super) mod wal_writes;
 pub(super) mod writer;

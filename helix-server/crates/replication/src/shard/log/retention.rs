@@ -19,6 +19,9 @@ use crate::shard::core::Shard;
 /// Retention takes only so many blocking threads, because fetches need the same pool.
 const RETENTION_THREADS: usize = 4;
 
+/// A shard packs about so many idle producers in one step, which takes a few milliseconds.
+const PACKED_AT_ONCE: usize = 20_000;
+
 type Limited = (Arc<PartitionView>, limits::Limits);
 
 impl Shard {
@@ -43,6 +46,15 @@ impl Shard {
         let now = Instant::now();
         for partition in self.replicas.iter_mut().filter_map(|replica| replica.partition()) {
             partition.view().repeats().expire(now);
+        }
+    }
+
+    /// Shrinks the state of producers that have stopped writing, on leaders and followers alike.
+    pub(crate) fn pack_idle_producers(&mut self) {
+        let (now_ms, mut packed) = (self.context.env.stamp_ms(), 0);
+        for partition in self.replicas.iter_mut().filter_map(|replica| replica.partition()) {
+            // No producer counts as idle at time 0, and the partition still reports its memory.
+            packed += partition.pack_idle_producers(if packed < PACKED_AT_ONCE { now_ms } else { 0 });
         }
     }
 

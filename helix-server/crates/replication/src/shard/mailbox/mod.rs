@@ -36,7 +36,7 @@ use crate::partition::append::request::{AppendReply, AppendRequest};
 use crate::partition::compaction::clean_section::{CleanSection, CleanedSegmentId, SectionChange};
 use crate::partition::epochs::EpochNumbering;
 use crate::partition::mirror::copy::CheckedCopy;
-use crate::partition::producers::ProducerBatch;
+use crate::partition::producers::ProducerTable;
 use crate::partition::tier::history::History;
 use crate::partition::tier::segments::Segment;
 use crate::partition::view::{Leadership, PartitionView};
@@ -122,6 +122,8 @@ pub enum ShardMessage {
     LogDeleted { group: GroupId },
     /// A WAL segment with entries of these groups was sealed: write checkpoints of them.
     Sealed { groups: Vec<GroupId> },
+    /// Drop `reply`, which shows that the earlier messages have been taken.
+    CatchUp { reply: oneshot::Sender<Vec<()>> },
     /// Write a checkpoint of the metadata from `index` on. `done` is signalled once it is synced.
     CheckpointMetadata { index: Index, done: oneshot::Sender<()> },
     /// Report the status of groups, and force elections if requested.
@@ -147,7 +149,7 @@ pub enum ShardMessage {
     /// Concerns the log directories of replicas.
     Dir(DirMessage),
     /// List the producers that a partition remembers.
-    Producers { group: GroupId, reply: oneshot::Sender<Option<Vec<ProducerBatch>>> },
+    Producers { group: GroupId, reply: oneshot::Sender<Option<ProducerTable>> },
     /// Transfer all leaderships to other nodes. `done` is signalled once this node leads nothing that another
     /// replica could lead.
     HandOver { done: oneshot::Sender<()> },
@@ -164,10 +166,18 @@ pub enum LogStartMessage {
     Advance { log_start: i64 },
     /// The leader's epoch and log start, for a follower with a full disk.
     OfLeader { epoch: i32, log_start: i64 },
-    /// The first entry that is kept once the log start has moved, and that entry's offset.
-    FirstKeptFound { generation: u64, index: Index, base_offset: Offset },
+    /// The search for the first entry to keep has ended.
+    FirstKeptFound(FirstKept),
     /// The WAL has stored the snapshot that begins the log. It lacks the `obsolete` cleaned segments.
     Recorded { index: Index, term: Term, obsolete: Vec<CleanedSegmentId> },
+}
+
+/// The first entry that a replica keeps once its log start has moved.
+#[derive(Debug, Clone, Copy)]
+pub struct FirstKept {
+    pub(crate) generation: u64,
+    pub(crate) index: Index,
+    pub(crate) base_offset: Offset,
 }
 
 /// What a shard is told about damage in the log of a group.
@@ -555,6 +565,11 @@ impl Shards {
         self.ask_all(|reply| ShardMessage::Pair(PairMessage::ListRequests(reply))).await
     }
 
+    /// Returns once all shards have taken the messages so far.
+    pub async fn caught_up(&self) {
+        self.ask_all(|reply| ShardMessage::CatchUp { reply }).await;
+    }
+
     /// Asks all shards for lists, and joins them.
     async fn ask_all<T>(&self, message: impl Fn(oneshot::Sender<Vec<T>>) -> ShardMessage) -> Vec<T> {
         let mut answers = Vec::with_capacity(self.count());
@@ -570,8 +585,8 @@ impl Shards {
         all
     }
 
-    /// The last batch of every producer that a partition remembers.
-    pub async fn producers(&self, group: GroupId) -> Option<Vec<ProducerBatch>> {
+    /// The producers that a partition remembers.
+    pub async fn producers(&self, group: GroupId) -> Option<ProducerTable> {
         let (reply, answer) = oneshot::channel();
         self.send(group, ShardMessage::Producers { group, reply });
         answer.await.ok()?

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use bytes::Bytes;
 use helix_platform::config::HostPort;
 use helix_platform::entry::OffsetTrack;
 use helix_platform::versioned::VersionedError;
@@ -122,7 +123,7 @@ impl Machine {
     }
 
     /// The encoded state as of the last applied entry.
-    pub(crate) fn state(&self) -> Vec<u8> {
+    pub(crate) fn state(&self) -> Vec<Bytes> {
         match self {
             Self::Partition(partition) => Extras::of(partition.view()).join(partition.checkpoint().encode()),
             Self::Metadata(metadata) => metadata.machine.checkpoint(),
@@ -131,7 +132,7 @@ impl Machine {
 
     /// The encoded state as of the entry at `index` and `term`, which `next_offset` follows. `None` for
     /// metadata as of any entry but the last applied one, because its commands must not be applied twice.
-    pub(crate) fn state_as_of(&self, index: Index, term: Term, next_offset: Offset) -> Option<Vec<u8>> {
+    pub(crate) fn state_as_of(&self, index: Index, term: Term, next_offset: Offset) -> Option<Vec<Bytes>> {
         match self {
             Self::Partition(partition) => {
                 let leader_epoch = partition.numbering().epoch_of(term);
@@ -142,7 +143,7 @@ impl Machine {
                         .join(checkpoint.encode()),
                 )
             }
-            Self::Metadata(metadata) => (metadata.applied == index).then(|| metadata.machine.checkpoint()),
+            Self::Metadata(metadata) => (metadata.applied == index).then(|| self.state()),
         }
     }
 }
