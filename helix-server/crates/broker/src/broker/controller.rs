@@ -26,7 +26,8 @@ use tokio::time::Instant;
 /// How long one attempt waits for the leader's response before the leader is looked up again.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Commands of one request that are submitted concurrently. They share messages, writes and syncs.
-pub(crate) const MAX_SUBMITTED: usize = 1000;
+/// Records wait while a shard applies them.
+pub(crate) const MAX_SUBMITTED: usize = 128;
 /// How long to wait for a leadership change before the next attempt.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 

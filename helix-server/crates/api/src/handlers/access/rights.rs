@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use helix_broker::broker::Broker;
 use helix_platform::config::BrokerConfig;
-use helix_platform::security::acl::authorizer::{self, Decision};
+use helix_platform::security::acl::authorizer::{self, Decision, Grounds};
 use helix_platform::security::acl::{AccessRequest, AclTable, CLUSTER, Operation, ResourceKind};
 use helix_replication::controller::image::ClusterImage;
 
@@ -47,6 +47,15 @@ impl Rights {
             image: broker.image(),
             session: Arc::clone(session),
         })
+    }
+
+    pub(crate) fn grounds(&self) -> Grounds {
+        Grounds {
+            config: Arc::clone(&self.config),
+            acls: Arc::clone(&self.image.access().acls),
+            principal: self.session.principal.clone(),
+            host: self.session.host.clone(),
+        }
     }
 
     fn request<'a>(&'a self, operation: Operation, kind: ResourceKind, name: &'a str) -> AccessRequest<'a> {

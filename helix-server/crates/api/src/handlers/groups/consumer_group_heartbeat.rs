@@ -142,8 +142,14 @@ async fn match_new_pattern(call: &ConsumerHeartbeat, context: &Context) -> Resul
         return Ok(None);
     }
     let expression = Arc::new(Expression::new(&pattern.text, Alphabet::Ascii));
-    let matching =
-        Matching { group, pattern, expression, sight: call.sight.clone(), image: context.broker().image() };
+    let matching = Matching {
+        group,
+        pattern,
+        expression,
+        sight: call.sight.clone(),
+        image: context.broker().image(),
+        earlier: None,
+    };
     match context.services.matcher.topics(matching, call.bytes()).await {
         Matched { topics: Err(error), .. } => Err(ApiError::new(error.into(), error.to_string())),
         matched => Ok(Some(matched)),
@@ -153,10 +159,11 @@ async fn match_new_pattern(call: &ConsumerHeartbeat, context: &Context) -> Resul
 pub(crate) fn sight(context: &Context) -> Sight {
     let metadata_index = context.broker().metadata_index();
     let rights = Rights::of(&context.services.broker, &context.session);
+    let grounds = rights.as_ref().map(|rights| Arc::new(rights.grounds()));
     let sees = move |topic: &str| {
         rights.as_ref().is_none_or(|it| it.sees(Operation::Describe, ResourceKind::Topic, topic))
     };
-    Sight { metadata_index, sees: Arc::new(sees) }
+    Sight { metadata_index, grounds, sees: Arc::new(sees) }
 }
 
 fn shape(beat: Beat, member: String) -> ConsumerGroupHeartbeatResponse {

@@ -79,6 +79,17 @@ impl Offsets {
         self.all.insert(key, offset);
     }
 
+    /// Looks through the smaller of the two collections.
+    pub(super) fn has_any_of(&self, topics: &BTreeSet<Arc<str>>) -> bool {
+        if self.len() <= topics.len() {
+            return self.keys().any(|key| topics.contains(&key.topic));
+        }
+        topics.iter().any(|topic| {
+            let first = OffsetKey { topic: Arc::clone(topic), partition: i32::MIN };
+            self.range(first..).next().is_some_and(|(key, _)| key.topic == *topic)
+        })
+    }
+
     pub(super) fn remove(&mut self, key: &OffsetKey) {
         self.bytes -= self.all.remove(key).map_or(0, |before| before.bytes(key));
     }

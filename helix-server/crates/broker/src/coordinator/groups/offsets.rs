@@ -208,14 +208,22 @@ impl Groups {
     }
 
     /// Deletes offsets that were committed for deleted partitions: a new partition of the same name starts at
-    /// offset 0. Offsets without an incarnation are deleted if their topic is among `topics`.
+    /// offset 0. With `topics`, it looks only at the groups that may have offsets of these, and also deletes
+    /// their offsets without an incarnation.
     ///
     /// The tombstone follows all commits in flight in the log, so the latest write of each offset decides.
     pub(super) fn delete_orphaned_offsets(&mut self, topics: &[String], effects: &mut Effects) {
-        for group in self.groups.values_mut() {
+        let topics: BTreeSet<Arc<str>> = topics.iter().map(|topic| topic.as_str().into()).collect();
+        let is_concerned = |group: &&mut Group| {
+            topics.is_empty()
+                || !group.pending.is_empty()
+                || !group.undecided.is_none()
+                || group.offsets.has_any_of(&topics)
+        };
+        for group in self.groups.values_mut().filter(is_concerned) {
             let is_deleted = |key: &OffsetKey, incarnation: Option<GroupId>| match incarnation {
                 Some(incarnation) => (self.is_deleted)(key, incarnation),
-                None => topics.iter().any(|topic| **topic == *key.topic),
+                None => topics.contains(&key.topic),
             };
             let offsets = group.expected_offsets().into_iter();
             let orphaned: Vec<OffsetKey> = offsets

@@ -2,14 +2,16 @@
 //! without any.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::{AccessRequest, AclTable, Verdict};
+use super::{AccessRequest, AclTable, ResourceKind, Verdict};
 use crate::config::BrokerConfig;
 use crate::config::access::authorizer::AuthorizerMode;
 use crate::log_limit::LogLimit;
+use crate::security::principal::Principal;
 
 /// Whether a client may do something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,28 @@ fn decided(config: &BrokerConfig, request: &AccessRequest<'_>, is_allowed: impl 
         }
         AuthorizerMode::Report => Decision::Reported,
         AuthorizerMode::Enforce => Decision::Denied,
+    }
+}
+
+/// All that decisions about a client follow from.
+#[derive(Clone, Debug)]
+pub struct Grounds {
+    pub config: Arc<BrokerConfig>,
+    pub acls: Arc<AclTable>,
+    pub principal: Principal,
+    pub host: String,
+}
+
+impl Grounds {
+    /// Whether both are certain to lead to the same decisions about every resource of this kind.
+    #[must_use]
+    pub fn decide_like(&self, other: &Self, kind: ResourceKind) -> bool {
+        // Where resources without ACLs are open, any user's ACL can close one.
+        let user = (!self.config.allow_everyone_if_no_acl_found).then_some(&self.principal);
+        Arc::ptr_eq(&self.config, &other.config)
+            && self.principal == other.principal
+            && self.acls.shares_with(&other.acls, kind, user)
+            && (self.host == other.host || !self.acls.names_hosts(kind, &self.principal))
     }
 }
 
@@ -129,8 +153,7 @@ impl DenialLog {
 mod tests {
     use super::*;
     use crate::config::{Given, resolve};
-    use crate::security::acl::{Operation, ResourceKind};
-    use crate::security::principal::Principal;
+    use crate::security::acl::{Acl, Operation, PatternKind, Permission};
 
     #[test]
     fn super_users_need_no_acls_and_reports_deny_nothing() {
@@ -148,5 +171,38 @@ mod tests {
         assert_eq!(decided("alice", &[]), Decision::Denied);
         assert_eq!(decided("alice", &[("helix.authorizer.mode", "report")]), Decision::Reported);
         assert_eq!(decided("alice", &[("allow.everyone.if.no.acl.found", "true")]), Decision::Allowed);
+    }
+
+    #[test]
+    fn only_changes_that_may_concern_a_client_change_its_grounds() {
+        let acl = |kind, principal: &str, host: &str| Acl {
+            kind,
+            pattern: PatternKind::Literal,
+            name: "t".to_owned(),
+            principal: principal.to_owned(),
+            host: host.to_owned(),
+            operation: Operation::Describe,
+            permission: Permission::Allow,
+        };
+        let topic = |principal, host| acl(ResourceKind::Topic, principal, host);
+        let grounds = |is_open, acls: &[Acl]| Grounds {
+            config: Arc::new(BrokerConfig { allow_everyone_if_no_acl_found: is_open, ..Default::default() }),
+            acls: Arc::new(AclTable::default().changed(&[], acls)),
+            principal: Principal::user("alice"),
+            host: "a".to_owned(),
+        };
+        let survives = |is_open, added| {
+            let before = grounds(is_open, &[topic("User:alice", "*")]);
+            let after = Grounds { acls: Arc::new(before.acls.changed(&[], &[added])), ..before.clone() };
+            after.decide_like(&before, ResourceKind::Topic)
+        };
+        assert!(survives(false, topic("User:bob", "*")) && !survives(true, topic("User:bob", "*")));
+        assert!(survives(true, acl(ResourceKind::Group, "User:alice", "*")));
+        assert!(!survives(false, topic("User:alice", "h")) && !survives(false, topic("User:*", "*")));
+        for (host, is_same) in [("*", true), ("192.0.2.1", false)] {
+            let here = grounds(false, &[topic("User:alice", host)]);
+            let there = Grounds { host: "b".to_owned(), ..here.clone() };
+            assert_eq!(here.decide_like(&there, ResourceKind::Topic), is_same);
+        }
     }
 }

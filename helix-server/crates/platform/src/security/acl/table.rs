@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::host::ANY_HOST;
 use super::{ANY, ANY_USER, AccessRequest, Acl, PatternKind, Permission, ResourceKind};
 use crate::security::principal::Principal;
 
@@ -135,10 +136,22 @@ impl Serialize for AclTable {
     }
 }
 
+fn is_shared<T>(one: Option<&T>, other: Option<&T>, is_same: fn(&T, &T) -> bool) -> bool {
+    one.zip(other).map_or(one.is_none() && other.is_none(), |(one, other)| is_same(one, other))
+}
+
 impl AclTable {
     /// All ACLs, in the order of their resources.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.all.iter().map(Arc::as_ref)
+    }
+
+    pub fn len(&self) -> usize {
+        self.all.size()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
 
     /// These ACLs without `removed` and with `added`.
@@ -178,6 +191,23 @@ impl AclTable {
     ) -> impl Iterator<Item = &'a Acl> {
         let matching = self.by_kind.get(&kind).into_iter().flat_map(|of_kind| of_kind.matching(name));
         matching.flat_map(ByPrincipal::iter)
+    }
+
+    /// Whether the ACLs for this kind of resource are certain to be those of another table: all, or those that
+    /// name the user. It compares what the tables share, so it may miss that they are equal.
+    pub(super) fn shares_with(&self, other: &Self, kind: ResourceKind, user: Option<&Principal>) -> bool {
+        let [own, others] = [self, other].map(|table| table.by_kind.get(&kind).map(|it| &it.of_all_names.0));
+        let Some(user) = user else { return is_shared(own, others, RedBlackTreeMapSync::ptr_eq) };
+        user.in_acls().chain([ANY_USER]).all(|name| {
+            let [own, others] = [own, others].map(|by_principal| by_principal?.get(name));
+            is_shared(own, others, AclSet::ptr_eq)
+        })
+    }
+
+    /// Whether any of the user's ACLs for this kind of resource is for certain hosts.
+    pub(super) fn names_hosts(&self, kind: ResourceKind, user: &Principal) -> bool {
+        let mut acls = self.by_kind.get(&kind).into_iter().flat_map(|it| it.of_all_names.of_user(user));
+        acls.any(|acl| acl.host != ANY_HOST)
     }
 
     /// What the ACLs say about a request.

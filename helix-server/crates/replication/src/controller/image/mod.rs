@@ -22,6 +22,7 @@ use helix_platform::config::topic::tier::{asks_for_deletion, is_true};
 use helix_platform::config::topic::{ISR_SHRINK, MIRROR};
 use helix_platform::ids::NodeId;
 use helix_platform::levels::{Level, Levels};
+use helix_platform::security::acl::host;
 use helix_platform::security::quota::QuotaTable;
 use helix_raft::{GroupId, Incarnation, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -465,7 +466,10 @@ impl ClusterImage {
             }
             BaseCommand::AlterAcls(change) => {
                 self.access.alter_acls(&change);
-                self.enforce_ranges();
+                // The search for ranges reads all ACLs, and only an added range gives it anything to do.
+                if change.added.iter().any(|acl| host::range(host::as_given(&acl.host)).is_some()) {
+                    self.enforce_ranges();
+                }
                 Ok(CommandOutcome::Done)
             }
             BaseCommand::AlterQuotas(change) => {

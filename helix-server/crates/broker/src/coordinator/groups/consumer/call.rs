@@ -7,7 +7,8 @@ use std::time::Duration;
 use helix_kafka::pattern::{Expression, PatternError, Search};
 use helix_platform::config::group::GroupSettings;
 use helix_platform::config::group::assignment::Assignor;
-use helix_replication::controller::image::ClusterImage;
+use helix_platform::security::acl::authorizer::Grounds;
+use helix_replication::controller::image::{ClusterImage, TopicImage};
 
 use super::member::{Assignment, Partition, Partitions, Pattern, Subscription};
 
@@ -34,6 +35,8 @@ pub(crate) struct Cluster {
 pub struct Sight {
     /// Its rights are at least as new as this index of the metadata.
     pub metadata_index: u64,
+    /// What `sees` follows from; `None` without an authorizer.
+    pub grounds: Option<Arc<Grounds>>,
     pub sees: Arc<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
@@ -82,15 +85,29 @@ pub struct Matching {
     pub expression: Arc<Expression>,
     pub sight: Sight,
     pub image: Arc<ClusterImage>,
+    /// An earlier image and the pattern's topics in it, for the same rights. Only changed topics are then matched.
+    pub earlier: Option<(Arc<ClusterImage>, Arc<BTreeSet<String>>)>,
 }
 
 impl Matching {
     pub(crate) fn select(&self, search: &mut Search<'_>) -> Result<BTreeSet<String>, PatternError> {
-        let mut names = BTreeSet::new();
-        for topic in self.image.topics() {
+        let (mut names, changed) = self.split();
+        for topic in changed {
             names.extend(search.selects(&topic.name, &*self.sight.sees)?.then(|| topic.name.clone()));
         }
         Ok(names)
+    }
+
+    /// The names that are known to be selected, and the topics that have to be matched.
+    fn split(&self) -> (BTreeSet<String>, Vec<Arc<TopicImage>>) {
+        let Some((image, names)) = &self.earlier else {
+            return (BTreeSet::new(), self.image.topics().cloned().collect());
+        };
+        let (mut names, changes) = (BTreeSet::clone(names), self.image.topics_changed_since(image));
+        for topic in changes.iter().filter_map(|change| change.before.as_ref()) {
+            names.remove(&topic.name);
+        }
+        (names, changes.into_iter().filter_map(|change| change.now).collect())
     }
 }
 

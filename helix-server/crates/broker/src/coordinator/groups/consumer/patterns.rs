@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use helix_kafka::pattern::{Alphabet, Expression, PatternError};
+use helix_platform::security::acl::ResourceKind;
+use helix_platform::security::acl::authorizer::Grounds;
+use helix_replication::controller::image::ClusterImage;
 
 use super::call::{Matched, Sight};
 use super::member::Pattern;
@@ -27,7 +30,24 @@ struct State {
     compiled: Option<Arc<Expression>>,
     /// The index of the metadata at which it was last matched.
     index: Option<u64>,
+    /// What its stored topics follow from, unless some are left out of them.
+    basis: Option<Basis>,
     is_matching: bool,
+}
+
+#[derive(Debug)]
+struct Basis {
+    image: Arc<ClusterImage>,
+    grounds: Option<Arc<Grounds>>,
+}
+
+impl Basis {
+    fn has_rights_of(&self, sight: &Sight) -> bool {
+        match (&self.grounds, &sight.grounds) {
+            (Some(earlier), Some(now)) => now.decide_like(earlier, ResourceKind::Topic),
+            (earlier, now) => earlier.is_none() && now.is_none(),
+        }
+    }
 }
 
 impl Matched {
@@ -74,6 +94,34 @@ impl Patterns {
         self.states.get(pattern).is_some_and(|state| state.index >= Some(sight.metadata_index))
     }
 
+    /// Counts the pattern as matched at the client's index, if neither a name nor its rights have changed.
+    /// Returns whether that is so.
+    pub(super) fn renew(&mut self, pattern: &Pattern, sight: &Sight, image: &Arc<ClusterImage>) -> bool {
+        let Some(state) = self.states.get_mut(pattern).filter(|state| !state.is_matching) else {
+            return false;
+        };
+        let Some(basis) = state.basis.as_mut().filter(|basis| basis.has_rights_of(sight)) else {
+            return false;
+        };
+        let changes = image.topics_changed_since(&basis.image);
+        let is_same = changes.iter().all(|change| change.before.is_some() && change.now.is_some());
+        if is_same {
+            *basis = Basis { image: Arc::clone(image), grounds: sight.grounds.clone() };
+            state.index = Some(sight.metadata_index);
+        }
+        is_same
+    }
+
+    /// The image and the topics of the last match, if this client has the rights that it was made with.
+    pub(super) fn earlier(
+        &self,
+        pattern: &Pattern,
+        sight: &Sight,
+    ) -> Option<(Arc<ClusterImage>, Arc<BTreeSet<String>>)> {
+        let basis = self.states.get(pattern)?.basis.as_ref().filter(|basis| basis.has_rights_of(sight))?;
+        Some((Arc::clone(&basis.image), Arc::new(self.matches.get(pattern)?.clone())))
+    }
+
     /// The expression to match, unless that is under way.
     pub(super) fn begin(&mut self, pattern: &Pattern) -> Option<Arc<Expression>> {
         let state = self.states.entry(pattern.clone()).or_default();
@@ -100,6 +148,11 @@ impl Patterns {
         if (has_room || is_same) && topics != Err(PatternError::Busy) && !is_outdated {
             (state.compiled, state.index) =
                 (has_room.then_some(matching.expression), Some(sight.metadata_index));
+        }
+        if !is_outdated {
+            let is_whole = topics.is_ok() && (has_room || is_same);
+            state.basis = is_whole
+                .then(|| Basis { image: Arc::clone(&matching.image), grounds: sight.grounds.clone() });
         }
         let topics = topics.ok().filter(|_| has_room).unwrap_or_else(|| {
             before.into_iter().flatten().filter(|name| (sight.sees)(name)).cloned().collect()

@@ -54,9 +54,13 @@ impl Members {
             .outdated_pattern(request)
             .filter(|_| !self.is_behind(request.sight.metadata_index, now))?
             .clone();
+        if self.patterns.renew(&pattern, &request.sight, &cluster.image) {
+            return None;
+        }
         let (expression, image) = (self.patterns.begin(&pattern)?, Arc::clone(&cluster.image));
         Some(Matching {
             group: request.group.clone(),
+            earlier: self.patterns.earlier(&pattern, &request.sight),
             pattern,
             expression,
             sight: request.sight.clone(),

@@ -80,6 +80,7 @@ impl World {
             owned: Some(client.owned.clone()),
             sight: Sight {
                 metadata_index: self.cluster.lock().metadata_index,
+                grounds: None,
                 sees: Arc::new(move |it| it != hidden),
             },
         };
@@ -225,6 +226,20 @@ fn a_pattern_follows_the_topics_that_its_user_may_see() {
     world.change_metadata(BaseCommand::CreatePartitions { topic_id: TOPIC, total: 6, assignments: None });
     world.change_metadata(BaseCommand::DeleteTopic { topic_id: Uuid::from_u128(2) });
     assert_eq!(world.settle(clients).map(|it| it.owned.len()), [0, 6]);
+}
+
+#[test]
+fn a_pattern_is_matched_only_against_new_names() {
+    let mut world = World::with_topic();
+    let [client] = world.settle([Client { pattern: Some(("to.*", "")), ..Client::named("a") }]);
+    world.change_metadata(BaseCommand::AllocateProducerIds { count: 1 });
+    world.send_beat(&client);
+    assert!(world.matchings.is_empty());
+    world.create("token", Uuid::from_u128(2), 1);
+    world.send_beat(&client);
+    world.matchings[0].sight.sees = Arc::new(|name| name == "token" || panic!("{name} is matched again"));
+    world.run_searches();
+    assert_eq!(world.settle([client])[0].owned.len(), 5);
 }
 
 #[test]
