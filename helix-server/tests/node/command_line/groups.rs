@@ -38,7 +38,11 @@ async fn groups_are_moved_only_if_that_is_confirmed() {
     assert_eq!((&described["state"], &described["members"]), (&json!("Empty"), &json!(0)));
     let offsets = &described["offsets"][0];
     assert_eq!((&offsets["offset"], &offsets["end"], &offsets["lag"]), (&json!(1), &json!(5), &json!(4)));
-    assert!(cluster.run("groups list").ok().contains("shop"));
+    let requests = async || cluster.node.metric("helix_requests_total{api=\"FindCoordinator\"}").await;
+    let before = requests().await;
+    let listed = cluster.run("groups list --json").json();
+    assert_eq!((&listed[0]["group"], &listed[0]["lag"]), (&json!("shop"), &json!(4)));
+    assert_eq!(requests().await, before, "no group is looked up by itself");
 
     let deleted = cluster.run("groups delete-offsets shop --topic orders").ok();
     assert_eq!(deleted, "partition 0 of orders: offset deleted\n");

@@ -36,15 +36,19 @@ impl Group {
         name: String,
         state: GroupState,
     ) -> Result<Self, ClientError> {
-        let (committed, backlogs) = match state.is_shared() {
-            true => {
-                (share_offsets::read(cluster, &name).await?, share_offsets::backlogs(cluster, &name).await?)
-            }
-            false => (committed::read(cluster, &name).await?, Backlogs::new()),
-        };
+        if !state.is_shared() {
+            let committed = committed::read(cluster, &name).await?;
+            return Ok(Self::of_consumers(name, state, committed));
+        }
+        let (starts, backlogs) =
+            (share_offsets::read(cluster, &name).await?, share_offsets::backlogs(cluster, &name).await?);
+        Ok(Self { backlogs, ..Self::of_consumers(name, state, starts) })
+    }
+
+    pub(super) fn of_consumers(name: String, state: GroupState, committed: Offsets) -> Self {
         let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
         let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect_set();
-        Ok(Self { name, state, committed, backlogs, partitions: Vec::from_iter(partitions) })
+        Self { name, state, committed, backlogs: Backlogs::new(), partitions: Vec::from_iter(partitions) }
     }
 
     /// The first unread offset of each partition. Without a commit, that is its start.

@@ -1,12 +1,13 @@
 //! `groups list`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use helix_kafka::wire::described::SHARE;
 use helix_replication::controller::image::internal_topics::GROUPS_TOPIC;
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
+use super::in_bulk;
 use super::lag::{Extents, Group};
 use super::members::GroupState;
 use crate::client::cluster::Cluster;
@@ -18,11 +19,17 @@ use crate::commands::output::{Output, warn};
 
 const PARTIAL: &str = "the list is partial; start the nodes that are down, or try again";
 
+/// A group, and the node that has listed it.
+pub(super) struct Listed {
+    node: i32,
+    group: ListedGroup,
+}
+
 pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
     let (groups, errors) = all(cluster).await;
     let lags = lags(cluster, &groups).await;
     let mut table = Table::new(&["group", "state", "protocol", "lag"]);
-    for (name, group) in groups {
+    for (name, Listed { group, .. }) in groups {
         let protocol = [&group.group_type, &group.protocol_type].map(|text| text.as_str());
         let mut protocol: Vec<&str> = protocol.into_iter().filter(|text| !text.is_empty()).collect();
         protocol.dedup();
@@ -34,9 +41,35 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
 }
 
 /// The lag of each group that has one, if all of it is known. The list is whole without it, so failures only warn.
-async fn lags(cluster: &mut Cluster, listed: &BTreeMap<String, ListedGroup>) -> BTreeMap<String, i64> {
-    let (mut groups, mut sums, mut errors) = (Vec::new(), BTreeMap::new(), Vec::new());
-    for (name, group) in listed {
+async fn lags(cluster: &mut Cluster, listed: &BTreeMap<String, Listed>) -> BTreeMap<String, i64> {
+    let (mut sums, mut errors) = (BTreeMap::new(), Vec::new());
+    let groups = read_all(cluster, listed, &mut errors).await;
+    let topics = cluster.all_topics().await.map_err(|error| errors.push(error)).unwrap_or_default();
+    let extents = Extents::find(cluster, &topics, &groups, &mut errors).await;
+    for group in groups {
+        let lags = extents.lags(&group);
+        let read = group.partitions.iter().filter(|it| exists(&topics, it));
+        let sum = read.map(|it| lags.get(it)).sum::<Option<i64>>().filter(|_| !lags.is_empty());
+        sums.extend(sum.map(|sum| (group.name, sum)));
+    }
+    if let Some(error) = errors.first() {
+        warn(&format!("the lag of some groups is unknown: {error}"));
+    }
+    sums
+}
+
+async fn read_all(
+    cluster: &mut Cluster,
+    listed: &BTreeMap<String, Listed>,
+    errors: &mut Vec<ClientError>,
+) -> Vec<Group> {
+    let mut groups = Vec::new();
+    for node in listed.values().map(|it| it.node).collect::<BTreeSet<i32>>() {
+        let of_node = Vec::from_iter(listed.values().filter(|it| it.node == node).map(|it| &it.group));
+        groups.extend(in_bulk::read(cluster, node, &of_node).await);
+    }
+    let known: BTreeSet<String> = groups.iter().map(|group| group.name.clone()).collect();
+    for (name, Listed { group, .. }) in listed.iter().filter(|(name, _)| !known.contains(*name)) {
         let read = match group.group_state.as_str() {
             "Empty" if !group.group_type.eq_ignore_ascii_case(SHARE) => {
                 Group::with_state(cluster, name.clone(), GroupState::default()).await
@@ -53,18 +86,7 @@ async fn lags(cluster: &mut Cluster, listed: &BTreeMap<String, ListedGroup>) -> 
             }
         }
     }
-    let topics = cluster.all_topics().await.map_err(|error| errors.push(error)).unwrap_or_default();
-    let extents = Extents::find(cluster, &topics, &groups, &mut errors).await;
-    for group in groups {
-        let lags = extents.lags(&group);
-        let read = group.partitions.iter().filter(|it| exists(&topics, it));
-        let sum = read.map(|it| lags.get(it)).sum::<Option<i64>>().filter(|_| !lags.is_empty());
-        sums.extend(sum.map(|sum| (group.name, sum)));
-    }
-    if let Some(error) = errors.first() {
-        warn(&format!("the lag of some groups is unknown: {error}"));
-    }
-    sums
+    groups
 }
 
 /// Warns if there is no such group, for commands that work without one.
@@ -79,7 +101,7 @@ pub(in crate::commands) async fn warn_if_unknown(cluster: &mut Cluster, group: &
 }
 
 /// The groups of all nodes, by name, and why some may be missing.
-pub(super) async fn all(cluster: &mut Cluster) -> (BTreeMap<String, ListedGroup>, Vec<ClientError>) {
+pub(super) async fn all(cluster: &mut Cluster) -> (BTreeMap<String, Listed>, Vec<ClientError>) {
     let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
     // Only then is it worth asking for a topic that the user may have no right to see.
     if let Some(down) = cluster.down_nodes().await {
@@ -94,7 +116,11 @@ pub(super) async fn all(cluster: &mut Cluster) -> (BTreeMap<String, ListedGroup>
             response.and_then(|it| check(&format!("node {node}"), it.error_code, None).map(|()| it.groups));
         match listed {
             Ok(listed) => {
-                groups.extend(listed.into_iter().map(|group| (group.group_id.as_str().to_owned(), group)));
+                groups.extend(
+                    listed
+                        .into_iter()
+                        .map(|group| (group.group_id.as_str().to_owned(), Listed { node, group })),
+                );
             }
             Err(error) => errors.push(error),
         }

@@ -41,6 +41,12 @@ pub(in crate::commands) struct GroupState {
 }
 
 impl GroupState {
+    pub(super) fn of(name: &str, group: &Group<'_>) -> Result<Self, ClientError> {
+        let mut state = Self::default();
+        state.add(name, group, &mut MemberReader::default())?;
+        Ok(state)
+    }
+
     /// Whether the group does not exist, as far as this protocol knows.
     pub(super) fn is_dead(&self) -> bool {
         self.state == DEAD

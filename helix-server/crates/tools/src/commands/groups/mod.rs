@@ -3,6 +3,7 @@
 mod delete;
 mod delete_offsets;
 mod describe;
+mod in_bulk;
 mod lag;
 mod list;
 pub(super) mod members;
