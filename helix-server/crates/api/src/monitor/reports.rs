@@ -11,13 +11,15 @@ use helix_broker::broker::calls::returns::{EncodedResponse, Returns};
 use helix_broker::broker::usage::{DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
 use helix_broker::coordinator::node_call::{Callee, ReportCall};
 use helix_platform::ids::NodeId;
-use helix_platform::ops::journal::{RackRates, Stall};
+use helix_platform::ops::journal::{RackRates, Rates, Stall};
 use helix_platform::ops::reports::via_store::SharedRates;
 use helix_platform::ordered::{CollectOrdered, OrderBy};
 use helix_platform::versioned;
 use helix_raft::GroupId;
+use helix_replication::controller::image::TopicImage;
 use helix_replication::partition::reader::{stored_bytes, trimmed_end};
 use helix_replication::partition::view::PartitionView;
+use helix_replication::peers::handshake::hello::Protocol;
 use serde::de::DeserializeOwned;
 
 use crate::handlers::Services;
@@ -46,6 +48,7 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Enco
             })
             .await?
         }
+        ReportCall::TopicUsage(topic, returns) => returns.encode(&measure_topic(services, topic).await?),
     })
 }
 
@@ -57,13 +60,26 @@ async fn measure(
     let broker = Arc::clone(&services.broker);
     let topic_rates = services.journal.lock().topic_rates.clone();
     let work = move || {
-        let replicas = replicas(&broker);
+        let replicas = replicas(&broker, broker.image().topics());
         respond(&broker, Usage { disk: disk(&broker, &replicas), replicas, topic_rates })
     };
     services.broker.env().spawn_blocking(work).await.ok()
 }
 
-fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
+async fn measure_topic(services: &Services, topic: String) -> Option<(Usage, RemoteUsage)> {
+    let broker = Arc::clone(&services.broker);
+    let of_topic =
+        |all: &Vec<(String, Rates)>| all.iter().filter(|(name, _)| *name == topic).cloned().collect();
+    let topic_rates = services.journal.lock().topic_rates.as_ref().map(of_topic);
+    let work = move || {
+        let replicas = replicas(&broker, broker.image().topic_named(&topic).into_iter());
+        let remote_usage = Some(remote(&broker, &replicas));
+        (Usage { disk: None, replicas, topic_rates }, remote_usage)
+    };
+    services.broker.env().spawn_blocking(work).await.ok()
+}
+
+fn replicas<'a>(broker: &Broker, topics: impl Iterator<Item = &'a Arc<TopicImage>>) -> Vec<ReplicaUse> {
     let of = |view: Arc<PartitionView>| ReplicaUse {
         group: view.group,
         is_current: view.is_current(),
@@ -74,8 +90,7 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
             || !view.transactions().producers().is_empty(),
         bytes: stored_bytes(broker.wal(&view), &view).unwrap_or(0),
     };
-    let image = broker.image();
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let partitions = topics.flat_map(|topic| &topic.partitions);
     partitions.filter_map(|partition| broker.partition(partition.group)).map(of).collect()
 }
 
@@ -156,6 +171,20 @@ pub async fn stalls(services: &Services) -> Vec<Stall> {
 /// The disk use and the traffic of each node.
 pub async fn usage(services: &Services) -> Vec<(NodeId, Option<(Usage, RemoteUsage)>)> {
     let of = async |node| (node, ask(services, node, ReportCall::WholeUsage).await);
+    let nodes = Vec::from_iter(services.broker.image().brokers().map(|one| one.node));
+    join_all(nodes.into_iter().map(of)).await
+}
+
+/// The same, as far as one topic needs it.
+pub async fn topic_usage(services: &Services, topic: &str) -> Vec<(NodeId, Option<(Usage, RemoteUsage)>)> {
+    let of = async |node| {
+        let is_known = !services.broker.parts.cluster.is_older(node, Protocol::TOPIC_USAGE);
+        let call = |returns| match is_known {
+            true => ReportCall::TopicUsage(topic.to_owned(), returns),
+            false => ReportCall::WholeUsage(returns),
+        };
+        (node, ask(services, node, call).await)
+    };
     let nodes = Vec::from_iter(services.broker.image().brokers().map(|one| one.node));
     join_all(nodes.into_iter().map(of)).await
 }

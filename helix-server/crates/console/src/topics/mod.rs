@@ -189,7 +189,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
         configs::show(viewer, Resource::Topic(topic.name.clone())),
         subjects::of_topic(viewer, &topic.name),
         transactions::alarms(viewer, |name| name == topic.name),
-        ClusterUse::ask(viewer),
+        ClusterUse::ask_about(viewer, &topic.name),
     );
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);

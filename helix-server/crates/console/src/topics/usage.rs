@@ -40,8 +40,17 @@ pub(super) struct ClusterUse {
 
 impl ClusterUse {
     pub(super) async fn ask(viewer: &Viewer) -> Self {
+        Self::of(reports::usage(&viewer.services).await)
+    }
+
+    /// It may lack the disks, and all other topics.
+    pub(super) async fn ask_about(viewer: &Viewer, topic: &str) -> Self {
+        Self::of(reports::topic_usage(&viewer.services, topic).await)
+    }
+
+    fn of(reports: Vec<(NodeId, Option<(Usage, RemoteUsage)>)>) -> Self {
         let mut all = Self::default();
-        for (node, usage) in reports::usage(&viewer.services).await {
+        for (node, usage) in reports {
             all.disks.insert(node, usage.as_ref().and_then(|(usage, _)| usage.disk));
             if let Some((usage, remote)) = usage {
                 all.add(node, usage, remote);

@@ -130,6 +130,8 @@ pub enum ReportCall {
     WholeUsage(Returns<(Usage, RemoteUsage)>),
     /// Asks what replication through the store saves and costs on the node.
     SharedObjects(Returns<Option<SharedRates>>),
+    /// The same as [`Self::WholeUsage`] for the topic with this name, and without the disk.
+    TopicUsage(String, Returns<(Usage, RemoteUsage)>),
 }
 
 impl NodeCall {
@@ -173,6 +175,7 @@ impl NodeCall {
             Self::Fates(..) => Protocol::SAFE_DEFAULTS,
             Self::Readings(..) | Self::HasOutlasted(..) => Protocol::GAPS,
             Self::Consent(_) => Protocol::MIGRATION,
+            Self::Report(ReportCall::TopicUsage(..)) => Protocol::TOPIC_USAGE,
         }
     }
 }

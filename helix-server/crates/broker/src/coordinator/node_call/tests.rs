@@ -114,6 +114,7 @@ fn calls_for_reports_keep_their_bytes() {
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Racks(it))), [1, 7, 3]);
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::WholeUsage(it))), [1, 7, 4]);
     assert_eq!(bytes(|it| NodeCall::Report(ReportCall::SharedObjects(it))), [1, 7, 5]);
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::TopicUsage(name(), it))), [1, 7, 6, 1, b'a']);
     assert_eq!(bytes(|it| NodeCall::Probe(name(), it)), [1, 18, 1, b'a']);
     assert_eq!(bytes(NodeCall::Outages), [1, 19]);
     assert_eq!(bytes(|it| NodeCall::DamageEnd(GROUP, 3, it)), [1, 20, 7, 6]);

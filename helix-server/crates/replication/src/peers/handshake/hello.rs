@@ -36,8 +36,10 @@ impl Protocol {
     pub const GAPS: Self = Self(19);
     /// Adds the question whether a node may migrate.
     pub const MIGRATION: Self = Self(20);
+    /// Adds the question about the usage of one topic.
+    pub const TOPIC_USAGE: Self = Self(21);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::MIGRATION;
+    pub const NEWEST: Self = Self::TOPIC_USAGE;
 }
 
 /// What the release of a node knows.
