@@ -67,6 +67,8 @@ pub(super) struct Clusters {
     transactions_warmup: Option<usize>,
     /// The rounds of the row `large-group` that have begun. Its topics stay for the next.
     pub(super) large_group_rounds: BTreeMap<System, u32>,
+    /// The systems that have the topics of the row `storm`.
+    pub(super) stormed: BTreeSet<System>,
     /// Writes of the usual and the confined Helix cluster that had failed at the last check.
     failed_writes: f64,
     topics: u32,
@@ -99,6 +101,7 @@ impl Clusters {
             java_loads: BTreeSet::new(),
             transactions_warmup: None,
             large_group_rounds: BTreeMap::new(),
+            stormed: BTreeSet::new(),
             failed_writes: 0.0,
             topics: 0,
             memory: None,

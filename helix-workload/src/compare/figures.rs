@@ -56,6 +56,9 @@ pub(super) const P99_MS: &str = "p99 ms";
 pub(super) const P999_MS: &str = "p99.9 ms";
 /// The longest latency of all.
 pub(super) const LONGEST_MS: &str = "longest ms";
+/// The same without a storm, and for the storm in the middle when they are sorted by it.
+pub(super) const ALONE_LONGEST_MS: &str = "longest ms alone";
+pub(super) const TYPICAL_LONGEST_MS: &str = "longest ms beside the median API";
 /// Requests answered at maximum load.
 pub(super) const MAXIMUM_REQUESTS_PER_S: &str = "requests/s at most";
 
@@ -226,7 +229,7 @@ pub struct Figures(BTreeMap<Cow<'static, str>, f64>);
 impl Figures {
     /// Adds a figure.
     #[must_use]
-    pub(super) fn with(mut self, name: &'static str, value: f64) -> Self {
+    pub(super) fn with(mut self, name: impl Into<Cow<'static, str>>, value: f64) -> Self {
         self.0.insert(name.into(), value);
         self
     }

@@ -9,6 +9,7 @@
 //!   used before, and `removals` waits until the topics of the last measurement are gone;
 //! * `disk_writes` counts what brokers write to disk for a load, and `page_cache` makes their files cold or
 //!   warm;
+//! * `storm_requests` has a request for each API;
 //! * `ladder` has the steps of that row, and `affinity` confines its brokers and clients to a core each;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
 //!   round;
@@ -52,9 +53,11 @@ mod rows_partitions;
 mod rows_read;
 mod rows_retention;
 mod rows_start;
+mod rows_storm;
 mod rows_transactional_ids;
 mod rows_transactions;
 mod scale;
+mod storm_requests;
 mod system;
 mod transaction_load;
 mod warm_up;

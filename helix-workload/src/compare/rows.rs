@@ -6,8 +6,8 @@ use super::figures::{
     GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB,
     IDLE_PERCENT, IDS_PER_S, JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50,
     LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOST_MB_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS,
-    P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10,
-    V1_100, V2_1, V2_10, V2_100, WRITABLE_S,
+    P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, TYPICAL_LONGEST_MS,
+    USED_DISK_MB, V1_1, V1_10, V1_100, V2_1, V2_10, V2_100, WRITABLE_S,
 };
 use super::ladder::{self, AT_20, AT_40};
 use super::row::Basis::{self, Kafka, One, Own};
@@ -16,7 +16,7 @@ use super::row::{KafkaPart, Row, Target};
 use super::{
     rows_backlog, rows_compaction, rows_consumers, rows_coordinator_kill, rows_groups, rows_java,
     rows_kafka_tools, rows_ladder, rows_large_group, rows_latency, rows_load, rows_partitions, rows_read,
-    rows_retention, rows_start, rows_transactional_ids, rows_transactions,
+    rows_retention, rows_start, rows_storm, rows_transactional_ids, rows_transactions,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -527,7 +527,7 @@ pub static ROWS: &[Row] = &[
         ],
         measure: rows_groups::groups,
     },
-    // This row comes last, because its partitions stay.
+    // These rows come last, because their partitions stay.
     Row {
         name: "large-group",
         title: "2,000 members join one group with 10,000 partitions",
@@ -541,6 +541,20 @@ pub static ROWS: &[Row] = &[
         plotted: STABLE_S,
         targets: &[target(STABLE_S, Kafka, AtMost(1.0)), target(JOINING_CPU_S, Kafka, AtMost(0.5))],
         measure: rows_large_group::large_group,
+    },
+    Row {
+        name: "storm",
+        title: "a small producer beside a storm of each API, with 10,000 partitions",
+        method: "1,000 topics with one replica. For each API that Helix serves, 100 clients on all nodes send the \
+                 same request at once, again and again. Requests list everything, or name 1,000 partitions; those \
+                 that would change the cluster name nothing that exists. Meanwhile one record at a time goes to \
+                 a partition with three replicas, and the figure is its longest wait. Apache Kafka gets an \
+                 unmeasured round first",
+        kafka: KafkaPart::Broker,
+        summary: &[LONGEST_MS, TYPICAL_LONGEST_MS],
+        plotted: LONGEST_MS,
+        targets: &[target(LONGEST_MS, Kafka, AtMost(0.5))],
+        measure: rows_storm::storm,
     },
 ];
 

@@ -12,7 +12,7 @@ pub struct Scale {
     /// Duration of the measured load in the row `sustained`.
     pub sustained: Duration,
     /// Partitions in the rows that measure a large number of them, and transactions in `coordinator-kill`.
-    /// The row `large-group` has one member for every five of them.
+    /// The row `large-group` has one member for every five of them, and `storm` one client for every hundred.
     pub partitions: u32,
     /// Bytes to write and read back. The row `kafka-tools` uses two thirds of them.
     pub fetch_bytes: u64,
