@@ -239,7 +239,7 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    fn watch_health(&self, parts: &Parts, services: &Services) -> HealthWatch {
+    fn watch_health(&self, parts: &Parts, services: &Arc<Services>) -> HealthWatch {
         let phase = self.phase.subscribe();
         let supervisor = Arc::clone(&parts.supervisor);
         HealthWatch::start(services, supervisor, self.disk.reports(), move || phase.get() == Phase::Serving)

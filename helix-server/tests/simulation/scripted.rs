@@ -8,6 +8,7 @@ mod costs;
 mod disks;
 mod jobs;
 mod last_copy;
+mod load;
 mod log_dirs;
 mod lost_nodes;
 mod many_topics;

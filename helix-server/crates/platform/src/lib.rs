@@ -28,6 +28,7 @@ pub mod long_work;
 pub mod manual;
 pub mod ops;
 pub mod ordered;
+pub mod places;
 pub mod polling;
 pub mod secrets;
 pub mod security;

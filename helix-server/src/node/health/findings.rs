@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use helix_api::handlers::Services;
 use helix_broker::broker::Broker;
 use helix_broker::broker::calls::leader_request::partition_names;
 use helix_broker::coordinator::room::Room;
@@ -176,7 +177,7 @@ pub(super) fn of_other_clusters(broker: &Broker) -> Option<Finding> {
     (!others.is_empty()).then(|| Condition::OtherCluster.found(broker.node(), advice))
 }
 
-pub(super) fn of_full_rooms(node: NodeId, rooms: &[(&str, Room)]) -> Option<Finding> {
+pub(super) fn of_reached_limits(services: &Services) -> Option<Finding> {
     let advise = |(name, room): &(&str, Room)| {
         let (name, property) = (name.replace('_', " "), room.property);
         let percent = room.budget.used() * 100 / room.budget.limit();
@@ -185,8 +186,14 @@ pub(super) fn of_full_rooms(node: NodeId, rooms: &[(&str, Room)]) -> Option<Find
              that are unused, or raise that limit and restart the node."
         )
     };
-    let advice = Vec::from_iter(rooms.iter().filter(|(_, room)| room.is_refusing()).map(advise));
-    (!advice.is_empty()).then(|| Condition::LimitReached.found(node, advice.join(" ")))
+    let mut advice =
+        Vec::from_iter(services.rooms().iter().filter(|(_, room)| room.is_refusing()).map(advise));
+    advice.extend(services.refused_connections.are_recent().then(|| {
+        "All its connections were open within the last minute. Find the client that opens so many, or raise \
+         max.connections and the limit of open files."
+            .to_owned()
+    }));
+    (!advice.is_empty()).then(|| Condition::LimitReached.found(services.broker.node(), advice.join(" ")))
 }
 
 /// A node only serves at a level that releases before 0.4.0 lack, so such a node is a single straggler.

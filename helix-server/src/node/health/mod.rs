@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use helix_api::handlers::Services;
 use helix_broker::broker::Broker;
-use helix_broker::coordinator::room::Room;
 use helix_platform::env::{Job, Task};
 use helix_platform::ids::NodeId;
 use helix_platform::ops::conditions::{Condition, Finding, Fitness, fitness_of};
@@ -46,7 +45,7 @@ pub(super) struct HealthWatch {
 
 impl HealthWatch {
     pub(super) fn start(
-        services: &Services,
+        services: &Arc<Services>,
         supervisor: Arc<NodeSupervisor>,
         disk: impl Fn() -> DiskReport + Send + Sync + 'static,
         is_serving: impl Fn() -> bool + Send + Sync + 'static,
@@ -55,7 +54,7 @@ impl HealthWatch {
         let env = services.broker.env().clone();
         let sources = Sources {
             broker: Arc::clone(&services.broker),
-            rooms: services.rooms(),
+            services: Arc::clone(services),
             supervisor,
             disk: Box::new(disk),
             is_serving: Box::new(is_serving),
@@ -81,7 +80,7 @@ impl Drop for HealthWatch {
 /// What the checks read.
 struct Sources {
     broker: Arc<Broker>,
-    rooms: Vec<(&'static str, Room)>,
+    services: Arc<Services>,
     supervisor: Arc<NodeSupervisor>,
     disk: Box<dyn Fn() -> DiskReport + Send + Sync>,
     is_serving: Box<dyn Fn() -> bool + Send + Sync>,
@@ -144,7 +143,7 @@ impl Checker {
             (self.store.compare(broker, received), self.findings(broker, &disk, &fresh));
         findings.extend(self.store.finding(broker, &stores));
         findings.extend(self.bypass.finding(broker));
-        findings.extend(findings::of_full_rooms(broker.node(), &sources.rooms));
+        findings.extend(findings::of_reached_limits(&sources.services));
         findings.extend(sources.supervisor.finding(broker.node()));
         let own = HealthReport {
             impaired: Arc::new(dirs::impaired(broker, &findings)),

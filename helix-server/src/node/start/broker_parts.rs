@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use helix_api::handlers::Services;
+use helix_api::handlers::{LargeResponses, Services};
 use helix_api::monitor::survey::Surveyor;
 use helix_broker::broker::fetch::lookup::{MAX_SEARCHES, inspections};
 use helix_broker::broker::fetch::sessions::FetchSessions;
@@ -55,6 +55,8 @@ pub(crate) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
         commit: env!("BUILT_FROM"),
         schemas: SchemaRegistry::new(Arc::clone(&broker)),
         turns: Turns::new(broker.env().clone()),
+        large_responses: LargeResponses::new(broker.budgets().large_responses.clone()),
+        refused_connections: Default::default(),
         shares: Arc::new(Shares::new(Arc::clone(&groups))),
         broker,
         groups,
@@ -138,6 +140,8 @@ pub(crate) fn gather(
             costly_inspection: Budget::new(1),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             answers: Budget::new(memory.response_bytes),
+            large_responses: Budget::new(memory.response_bytes),
+            connection_buffers: Budget::new(memory.connection_buffer_bytes),
             joining_bytes: Budget::new(memory.produce_bytes / JOINING_SHARE),
             node_requests: Budget::new(MAX_NODE_REQUESTS),
             forwarded_bytes: Budget::new(memory.produce_bytes),
@@ -202,6 +206,8 @@ pub(crate) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
                 budget("fetch", &budgets.fetch),
                 budget("slow_fetch", &budgets.slow_fetch),
                 budget("answers", &budgets.answers),
+                budget("large_responses", &budgets.large_responses),
+                budget("connection_buffers", &budgets.connection_buffers),
                 BudgetSample {
                     name: "peers",
                     used: cluster.receive_bytes_held() as u64,

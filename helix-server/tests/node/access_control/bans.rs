@@ -6,7 +6,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use super::server::{LOGINS, Server, is_served};
 use crate::program::assert_has;
 use crate::support::http::{JSON, ask_console, send};
-use crate::support::node::until;
+use crate::support::node::{response, until};
 
 const OPEN: &str = "listeners=PLAINTEXT://127.0.0.1:{0}\nhelix.levels.raise.after.ms=0\n";
 
@@ -46,6 +46,30 @@ async fn connections_above_a_quota_are_closed_and_a_flood_delays_only_its_own_ad
     let _waiting = flood(&server, "127.0.0.3", 300).await;
     assert!(serves(&server, "127.0.0.4").await);
     assert!(server.metric("helix_connections").await.unwrap() < 100.0);
+}
+
+#[tokio::test]
+async fn an_operator_on_the_machine_gets_in_when_all_connections_are_open() {
+    let server = started(&format!("{OPEN}max.connections=3\n")).await;
+    server.write("client", "");
+    let mut open = Vec::new();
+    until("three connections", async || {
+        let mut connection = server.connect_from("127.0.0.2").await;
+        open.extend(is_served(&mut connection).await.then_some(connection));
+        (open.len() == 3).then_some(())
+    })
+    .await;
+    assert!(!serves(&server, "127.0.0.2").await);
+    assert!(!serves(&server, "127.0.0.1").await, "an application gets no reserved connection");
+    let mut silent = flood(&server, "127.0.0.1", 20).await;
+    assert_eq!(response(&mut silent[0]).await, None);
+    server.run("topics create orders").ok();
+    until("the condition", async || {
+        let health = server.run("cluster health");
+        format!("{health:?}").contains("max.connections").then_some(())
+    })
+    .await;
+    assert!(is_served(&mut open[0]).await);
 }
 
 /// The status of an HTTP request from this address.

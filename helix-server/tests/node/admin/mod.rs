@@ -6,6 +6,7 @@ mod cluster;
 mod configs;
 mod features;
 mod limits;
+mod load;
 mod moves;
 mod names;
 mod newest;

@@ -23,8 +23,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::fetch::reading_pace::ReadingPace;
+use super::refused_connections::RefusedConnections;
 use super::request::Outcome;
 use super::response::budget::ResponseBudget;
+use super::response::large::{LargeResponses, Reserved};
 
 /// What this node does for clients.
 pub struct Services {
@@ -43,6 +45,8 @@ pub struct Services {
     pub recovery: RecoveryPlans,
     /// For all work that records must not wait for.
     pub turns: Turns,
+    pub large_responses: LargeResponses,
+    pub refused_connections: RefusedConnections,
     /// The commit that the program was built from. Only its own crate knows it, so that a commit rebuilds no
     /// other.
     pub commit: &'static str,
@@ -107,6 +111,8 @@ pub(crate) struct Context {
     pub(super) version: i16,
     /// For responses that can be much larger than their requests.
     pub(super) response_budget: ResponseBudget,
+    /// The memory in which a large response is built.
+    reserved: Option<Reserved>,
     impatient_since: Option<Instant>,
     /// The metadata by which the topic ids of the request got their names.
     pinned_image: Option<Arc<ClusterImage>>,
@@ -129,6 +135,7 @@ impl Context {
             version,
             response_budget,
             request_permits,
+            reserved: None,
             pinned_image: None,
             impatient_since: pace.impatient_since(),
         }
@@ -181,8 +188,20 @@ impl Context {
         self.request_permits.clear();
     }
 
+    /// Waits until there is memory for a response that lists this many items. The handler must not wait for
+    /// anything else afterwards, because it would hold up other large responses.
+    pub(super) async fn reserve_for(&mut self, items: usize) {
+        let client = self.services.client_key(&self.session);
+        self.reserved = self.services.large_responses.reserve(client, items).await;
+    }
+
     /// Passes the memory of the request and of the response's parts on to the encoded response.
     pub(super) fn finish(self, outcome: Outcome) -> Outcome {
-        outcome.holding(self.response_budget.into_permit()).charged(self.request_permits)
+        match (outcome, self.reserved) {
+            (Outcome::Response(response), Some(reserved)) => {
+                Outcome::Response(self.services.large_responses.hold(response, reserved))
+            }
+            (outcome, _) => outcome.holding(self.response_budget.into_permit()).charged(self.request_permits),
+        }
     }
 }

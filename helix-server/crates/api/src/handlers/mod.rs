@@ -22,6 +22,7 @@ mod configs;
 mod context;
 mod fetch;
 pub mod produce;
+mod refused_connections;
 mod request;
 
 pub use self::access::permissions::DENIED;
@@ -33,3 +34,4 @@ pub(crate) use self::produce::note_refused;
 pub use self::produce::refused as refused_produce;
 pub use self::request::{DECODE_LIMITS, Outcome};
 pub(crate) use self::request::{PendingOutcome, Request, RequestError, Response};
+pub use self::response::large::LargeResponses;

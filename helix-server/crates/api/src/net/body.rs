@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use helix_broker::broker::request_memory::{Arrivals, Arriving};
-use helix_kafka::wire::reader::{BUFFER_BYTES, FrameReader};
+use helix_kafka::wire::reader::FrameReader;
 use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
@@ -49,7 +49,7 @@ impl<F: FnOnce()> Hold<F> {
 /// A body that has arrived completely.
 #[derive(Debug)]
 pub(super) enum Arrived {
-    /// A small body, still in the reader's buffer, which every connection has anyway.
+    /// A small body, still in the reader's buffer.
     Buffered(usize),
     Large(Vec<u8>, Arriving),
 }
@@ -78,25 +78,26 @@ impl Arrived {
     }
 }
 
-/// Reads a body of `bytes`. `None` if there was not enough memory in time. Then the reader still has the
+/// Reads a body of `bytes`, which stays in the reader's buffer up to `buffer_bytes`. `None` if there was not enough memory in time. Then the reader still has the
 /// whole body, so that it can be skipped.
 pub(super) async fn arrive<R: AsyncRead + Unpin, F: FnOnce()>(
     reader: &mut FrameReader<R>,
     bytes: usize,
+    buffer_bytes: usize,
     arrivals: &Arrivals,
     hold: &mut Hold<F>,
 ) -> io::Result<Option<Arrived>> {
     // What such a connection has sent before, it is trusted to send again.
     let trusted = reader.last_large_bytes().min(MAX_TRUSTED_BYTES);
-    if trusted == 0 || bytes <= BUFFER_BYTES {
-        reader.fill_frame(bytes.min(BUFFER_BYTES)).await?;
+    if trusted == 0 || bytes <= buffer_bytes {
+        reader.fill_frame(bytes.min(buffer_bytes)).await?;
     }
-    if bytes <= BUFFER_BYTES {
+    if bytes <= buffer_bytes {
         reader.body_arrived(0);
         return Ok(Some(Arrived::Buffered(bytes)));
     }
     let (mut body, mut held) = (Vec::new(), arrivals.begin());
-    let mut next = BUFFER_BYTES.max(trusted / GROWTH);
+    let mut next = buffer_bytes.max(trusted / GROWTH);
     while body.len() < bytes {
         next = next.saturating_mul(GROWTH).min(bytes);
         if !held.try_grow(next) {
@@ -116,6 +117,7 @@ pub(super) async fn arrive<R: AsyncRead + Unpin, F: FnOnce()>(
 
 #[cfg(test)]
 mod tests {
+    use helix_kafka::wire::reader::BUFFER_BYTES;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use futures_util::poll;
@@ -146,7 +148,7 @@ mod tests {
         let arrivals = Arrivals::new(25 * MIB);
         let (mut client, mut reader) = connection();
         let mut hold = patient();
-        let mut arriving = Box::pin(arrive(&mut reader, 100 * MIB, &arrivals, &mut hold));
+        let mut arriving = Box::pin(arrive(&mut reader, 100 * MIB, BUFFER_BYTES, &arrivals, &mut hold));
         client.write_all(&[0; 64]).await.unwrap();
         assert!(poll!(&mut arriving).is_pending());
         assert_eq!(arrivals.used(), 0);
@@ -167,7 +169,7 @@ mod tests {
         let sent = vec![7; MIB];
         for expected in [0, MIB] {
             let mut hold = patient();
-            let mut arriving = Box::pin(arrive(&mut reader, sent.len(), &arrivals, &mut hold));
+            let mut arriving = Box::pin(arrive(&mut reader, sent.len(), BUFFER_BYTES, &arrivals, &mut hold));
             assert!(poll!(&mut arriving).is_pending());
             assert_eq!(arrivals.used(), expected);
             let (written, arrived) = futures_util::join!(client.write_all(&sent), &mut arriving);
@@ -190,7 +192,7 @@ mod tests {
                 let mut hold = Hold::new(Duration::from_secs(5), || {
                     stops.fetch_add(1, Ordering::Relaxed);
                 });
-                let arriving = arrive(&mut reader, sent.len(), arrivals, &mut hold);
+                let arriving = arrive(&mut reader, sent.len(), BUFFER_BYTES, arrivals, &mut hold);
                 let (written, arrived) = futures_util::join!(client.write_all(&sent), arriving);
                 written.unwrap();
                 let arrived = arrived.unwrap().expect("memory in time");
@@ -214,7 +216,9 @@ mod tests {
         let sent: Vec<u8> = (0..2 * MIB).map(|at| (at / 1000) as u8).collect();
         let reading = async {
             let mut hold = patient();
-            assert!(arrive(&mut reader, sent.len(), &arrivals, &mut hold).await.unwrap().is_none());
+            assert!(
+                arrive(&mut reader, sent.len(), BUFFER_BYTES, &arrivals, &mut hold).await.unwrap().is_none()
+            );
             assert_eq!(arrivals.used(), MIB / 2, "the body no longer counts");
             for chunk in sent.chunks(1000) {
                 reader.fill_frame(chunk.len()).await.unwrap();
@@ -241,7 +245,7 @@ mod tests {
         let mut hold = patient();
         let arriving = async {
             reader.expect_more();
-            let arrived = arrive(&mut reader, pieces * bytes, &arrivals, &mut hold).await;
+            let arrived = arrive(&mut reader, pieces * bytes, BUFFER_BYTES, &arrivals, &mut hold).await;
             drop(reader);
             arrived.is_ok()
         };

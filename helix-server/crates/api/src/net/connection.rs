@@ -1,12 +1,5 @@
 //! One client connection: reads requests in order and starts them. The writer sends the responses in the same
 //! order.
-//!
-//! The length that a request announces reserves nothing: memory is reserved as the bytes arrive (`body`). If
-//! there is no memory for a produce request, the connection stops reading, so that TCP slows the client down.
-//! If that takes too long, it skips the body and refuses the request with a code that every client retries.
-//!
-//! Other requests count with what they decode to. Small ones share an allowance of their connection. A large
-//! one takes memory of the node, but only once those before it are answered: they may wait for a long time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,15 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use helix_broker::broker::{Broker, Budgets};
-use helix_kafka::wire::frame::{self, FrameError, LENGTH_BYTES, OtherProtocol, ProducePeek, RequestHead};
+use helix_broker::broker::Broker;
+use helix_kafka::wire::frame::{self, FrameError, LENGTH_BYTES, OtherProtocol, RequestHead};
 use helix_kafka::wire::reader::{BUFFER_BYTES, FrameReader};
 use helix_platform::budget::{Budget, Permit};
 use helix_platform::env::relay;
 use helix_platform::polling::when_woken;
 use helix_platform::security::listener::ListenerSecurity;
 use helix_platform::security::login::users::Users;
-use helix_platform::security::quota::QuotaKey;
 use helix_platform::watch;
 use helix_raft::planted;
 use kafka_protocol::messages::ApiKey;
@@ -36,14 +28,14 @@ use tokio::time::{Instant, Sleep};
 use tracing::debug;
 
 use super::authentication::Authentication;
-use super::body::{self, Hold};
 use super::connection_log::ConnectionLog;
 use super::handshake::{begins_with_tls, shake_hands};
 use super::measured::{Measured, charge_produced};
+use super::request_memory::ALLOWANCE_BYTES;
+use super::reserve;
 use super::throttle::Throttle;
 use super::turn_away::TurnAway;
 use super::writer::{self, Patience};
-use crate::handlers::produce::outline;
 use crate::handlers::table::priority::holds_back_records;
 use crate::handlers::{
     self, Outcome, PendingOutcome, ReadingPace, Request, RequestError, Services, Session, table,
@@ -51,32 +43,18 @@ use crate::handlers::{
 
 /// How many requests of one connection may wait for their responses.
 const MAX_PIPELINED: usize = 1024;
-/// The memory that each connection has for unanswered requests other than Produce.
-const ALLOWANCE_BYTES: usize = BUFFER_BYTES;
 /// A connection reads no produce request while the unsent responses to earlier ones take more than this.
 const BACKLOG_BYTES: usize = 1 << 20;
 /// A connection that has sent nothing for this long gives its buffer back.
 const SHRINK_AFTER: Duration = Duration::from_secs(1);
 /// Stands for any longer `connections.max.idle.ms`, which might overflow the clock.
 const LONGEST_IDLE: Duration = Duration::from_hours(10 * 365 * 24);
-/// How long the connection may stop reading before a produce body. Clients send heartbeats on the same
-/// connection.
-const MAX_HOLD: Duration = Duration::from_secs(5);
 /// No producer gives a request up and repeats it elsewhere in less time.
 const LONG_HOLD: Duration = Duration::from_millis(10);
-/// How long the connection may stop reading in the middle of another request.
-const MAX_OTHER_HOLD: Duration = Duration::from_secs(30);
-/// The timeout assumed for a produce request whose timeout has not arrived yet.
-const DEFAULT_TIMEOUT_MS: i32 = 10_000;
-/// Requests other than Produce are small. A larger one is refused before it takes memory.
-const MAX_OTHER_REQUEST_BYTES: usize = 8 << 20;
 /// A larger request takes milliseconds to read and check.
 const MAX_EVENT_LOOP_BYTES: usize = 4 << 20;
 /// Requests before a login are this small, as in Kafka.
 const MAX_LOGIN_BYTES: usize = 512 << 10;
-/// The first bytes of a produce body, which contain acks and timeout unless the transactional id is very
-/// long.
-const PRODUCE_PEEK_BYTES: usize = 64;
 
 /// Why a connection ends.
 #[derive(Debug, Error)]
@@ -95,6 +73,8 @@ pub(crate) enum ConnectionError {
     SessionEnded,
     #[error("this node is not in the cluster of its --peers, and serves no clients: see /health/ready")]
     Stray,
+    #[error("{api:?} on a connection above max.connections, which only admin tools get: raise that limit")]
+    Reserved { api: ApiKey },
     #[error("the user has been deleted")]
     UserDeleted,
     #[error("no TLS connection: {0}")]
@@ -114,6 +94,7 @@ pub(crate) enum ConnectionError {
 pub(crate) async fn serve(
     socket: TcpStream,
     peer: SocketAddr,
+    is_reserved: bool,
     services: Arc<Services>,
     security: &Arc<ListenerSecurity>,
     log: &Arc<ConnectionLog>,
@@ -138,6 +119,7 @@ pub(crate) async fn serve(
         security: Arc::clone(&security),
         authentication,
         log: Arc::clone(&log),
+        is_reserved,
         stop,
     };
     let ended = match security.tls.as_ref().filter(|_| !is_plain) {
@@ -172,7 +154,8 @@ pub async fn serve_stream(
 ) {
     let session = Session { listener: Arc::clone(&security.name), ..Session::default() };
     let authentication = Authentication::new(&security.mechanisms);
-    let parts = ConnectionParts { services, security, authentication, log: Arc::default(), stop };
+    let parts =
+        ConnectionParts { services, security, authentication, log: Arc::default(), is_reserved: false, stop };
     let (incoming, outgoing) = tokio::io::split(stream);
     if let Err(error) = exchange(incoming, outgoing, parts, session).await {
         debug!(%error, "connection lost");
@@ -185,6 +168,7 @@ struct ConnectionParts {
     security: Arc<ListenerSecurity>,
     authentication: Authentication,
     log: Arc<ConnectionLog>,
+    is_reserved: bool,
     stop: watch::Receiver<bool>,
 }
 
@@ -195,7 +179,7 @@ async fn exchange(
     parts: ConnectionParts,
     session: Session,
 ) -> Result<(), ConnectionError> {
-    let ConnectionParts { services, security, authentication, log, stop } = parts;
+    let ConnectionParts { services, security, authentication, log, is_reserved, stop } = parts;
     let session = Session { connection: services.broker.next_connection(), ..session };
     let pace = Arc::new(ReadingPace::default());
     let patience = Patience::of(&services.broker, Arc::clone(&pace));
@@ -203,6 +187,8 @@ async fn exchange(
     let mut connection = Connection {
         services,
         reader: FrameReader::new(incoming),
+        buffer_memory: None,
+        is_reserved,
         responses,
         allowance: Budget::new(ALLOWANCE_BYTES),
         backlog: Budget::new(BACKLOG_BYTES),
@@ -218,6 +204,7 @@ async fn exchange(
         reading: watch::Sender::new(()),
         pace,
     };
+    connection.shrink_buffer();
     let reading = async move { connection.run().await };
     let writing = writer::run(outgoing, queue, patience);
     tokio::pin!(reading, writing);
@@ -234,26 +221,19 @@ async fn exchange(
     }
 }
 
-/// A request body in memory.
-struct Admitted {
-    body: Bytes,
-    /// Permits for its memory.
-    permits: Vec<Permit>,
-    /// Its share of the connection's allowance.
-    share: Option<Permit>,
-    /// Until when the request may still block the connection.
-    hold_until: Instant,
-}
-
 fn is_served(api_key: i16, version: i16) -> bool {
     table::served(api_key).is_some_and(|api| api.serves(version))
 }
 
 pub(super) struct Connection<R> {
     pub(super) services: Arc<Services>,
-    reader: FrameReader<R>,
+    pub(super) reader: FrameReader<R>,
+    /// The memory of the reader's buffer, unless that is small.
+    pub(super) buffer_memory: Option<Permit>,
+    /// The connection is one of those that are reserved for operators.
+    is_reserved: bool,
     responses: mpsc::Sender<PendingOutcome>,
-    allowance: Budget,
+    pub(super) allowance: Budget,
     backlog: Budget,
     /// The client, with the client id of its last request.
     pub(super) session: Arc<Session>,
@@ -266,10 +246,10 @@ pub(super) struct Connection<R> {
     /// Closes once the last request that holds back records is handled, and so all before it.
     before_records: Option<oneshot::Receiver<()>>,
     /// Becomes true when the node stops.
-    stop: watch::Receiver<bool>,
-    throttle: Arc<Throttle>,
+    pub(super) stop: watch::Receiver<bool>,
+    pub(super) throttle: Arc<Throttle>,
     /// Each request watches whether this still exists; see [`Request::reading`].
-    reading: watch::Sender<()>,
+    pub(super) reading: watch::Sender<()>,
     pace: Arc<ReadingPace>,
 }
 
@@ -285,7 +265,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             let has_begun = tokio::select! {
                 biased;
                 () = &mut stopped => false,
-                has_begun = await_request(&mut self.reader, idle.as_mut(), idle_limit) => has_begun?,
+                has_begun = self.await_request(idle.as_mut(), idle_limit) => has_begun?,
             };
             if !has_begun {
                 return Ok(());
@@ -301,6 +281,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             let frame_bytes = frame::frame_bytes(prefix, max_bytes)?;
             let received = Instant::now();
             self.reader.expect_more();
+            self.grow_buffer(frame_bytes);
             let pending = if matches!(self.authentication, Authentication::LoggingIn { raw: true, .. }) {
                 self.raw_message(frame_bytes).await?
             } else {
@@ -316,6 +297,22 @@ impl<R: AsyncRead + Unpin> Connection<R> {
                 return Ok(());
             }
         }
+    }
+
+    /// Waits for the length of the next request. Returns false if the client has closed the connection, or has
+    /// sent nothing for `idle_limit`.
+    async fn await_request(&mut self, mut timer: Pin<&mut Sleep>, idle_limit: Duration) -> io::Result<bool> {
+        let since = Instant::now();
+        for wait in [SHRINK_AFTER.min(idle_limit), idle_limit] {
+            timer.as_mut().reset(since + wait.min(LONGEST_IDLE));
+            tokio::select! {
+                biased;
+                has_begun = self.reader.fill(LENGTH_BYTES) => return has_begun,
+                () = &mut timer => {}
+            }
+            self.shrink_buffer();
+        }
+        Ok(false)
     }
 
     /// Reads a message of a login without a request header.
@@ -395,6 +392,9 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         make_way_for_others(served.key, frame_bytes).await;
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
+        if self.is_reserved && !reserve::serves(&self.session.client_id, served.key) {
+            return Err(ConnectionError::Reserved { api: served.key });
+        }
         self.pace.note_request(served.key, version, received);
         self.check_node(served.key)?;
         let mut backlog = None;
@@ -494,7 +494,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     fn notice_end_during_hold(&mut self, api: ApiKey, received: Instant) {
         let was_held = api == ApiKey::Produce && received.elapsed() >= LONG_HOLD;
         if was_held
-            && self.reader.reaches_end().now_or_never() == Some(true)
+            && self.reader.reaches_end(self.read_ahead_bytes()).now_or_never() == Some(true)
             && !planted("end-during-hold-is-unseen")
         {
             self.reading = watch::Sender::new(());
@@ -510,166 +510,6 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             self.session = Arc::new(Session { client_id, ..(*self.session).clone() });
         }
     }
-
-    /// Reads the body of any request but Produce, as soon as there is memory for it.
-    async fn admit_other(
-        &mut self,
-        head: &RequestHead,
-        frame_bytes: usize,
-    ) -> Result<Admitted, ConnectionError> {
-        if frame_bytes > MAX_OTHER_REQUEST_BYTES {
-            return Err(ConnectionError::TooLarge { api: head.api_key, bytes: frame_bytes });
-        }
-        self.reader.consume(head.body_at);
-        let broker = Arc::clone(self.broker());
-        let budgets = broker.budgets();
-        let mut hold = Hold::new(MAX_OTHER_HOLD, || ());
-        let body_bytes = frame_bytes - head.body_at;
-        // Strangers can send slowly on purpose, so they hold no memory that users wait for.
-        let is_stranger = !self.authentication.is_complete(Instant::now());
-        let arrivals = if is_stranger { &budgets.login_arrivals } else { &budgets.other_arrivals };
-        if body_bytes > BUFFER_BYTES {
-            // Until its turn, the body stays in the socket.
-            drop(self.take(self.allowance.clone(), ALLOWANCE_BYTES).await?);
-        }
-        let arrived = body::arrive(&mut self.reader, body_bytes, arrivals, &mut hold).await?;
-        let arrived = arrived.ok_or(ConnectionError::NoMemory { api: head.api_key, bytes: frame_bytes })?;
-        // A malformed request is refused when it starts.
-        let checked = table::check(
-            head.api_key,
-            head.api_version,
-            arrived.bytes(&self.reader),
-            &handlers::DECODE_LIMITS,
-        );
-        let bytes = frame_bytes + checked.map_or(0, |report| report.decoded_bytes);
-        let mut share = self.take(self.allowance.clone(), bytes).await?;
-        let permits = match is_stranger {
-            false if bytes > ALLOWANCE_BYTES => {
-                // Small requests may follow, so that the connection goes on reading and notices its end.
-                if let Some(share) = &mut share {
-                    share.resize(ALLOWANCE_BYTES / 2);
-                }
-                vec![budgets.other_requests.acquire(bytes).await]
-            }
-            true if body_bytes > BUFFER_BYTES => vec![budgets.login_requests.acquire(frame_bytes).await],
-            _ => Vec::new(),
-        };
-        let body = arrived.take(&mut self.reader);
-        Ok(Admitted { body, permits, share, hold_until: Instant::now() })
-    }
-
-    /// Waits until earlier requests leave room for this one. `None` if the node stops: then it is the last
-    /// one.
-    async fn take(&mut self, own: Budget, bytes: usize) -> io::Result<Option<Permit>> {
-        if let Some(share) = own.try_acquire(bytes) {
-            return Ok(Some(share));
-        }
-        let idle_limit = self.broker().config().connections_max_idle();
-        let (reader, reading) = (&mut self.reader, &mut self.reading);
-        let watch_client = async move {
-            if reader.reaches_end().await {
-                // Earlier requests stop waiting when their sender is gone.
-                *reading = watch::Sender::new(());
-            }
-            std::future::pending::<()>().await;
-        };
-        let share = tokio::select! {
-            biased;
-            share = tokio::time::timeout(idle_limit, own.acquire(bytes)) => Some(share?),
-            _ = self.stop.wait_for(|stop| *stop) => None,
-            () = watch_client => None,
-        };
-        self.reader.expect_more();
-        Ok(share)
-    }
-
-    /// Reads the body of a produce request, or refuses the request if there is no memory for it in time.
-    async fn admit_produce(
-        &mut self,
-        head: &RequestHead,
-        frame_bytes: usize,
-    ) -> Result<Result<Admitted, Outcome>, ConnectionError> {
-        let body_bytes = frame_bytes - head.body_at;
-        self.reader.fill_frame(head.body_at + body_bytes.min(PRODUCE_PEEK_BYTES)).await?;
-        let peeked = frame::peek_produce(head, &self.reader.buffered()[head.body_at..]);
-        self.reader.consume(head.body_at);
-        if let Err(wait) = self.wait_for_turn(peeked).await {
-            self.broker().metrics().client_throttled();
-            return self.refuse_produce(head, body_bytes, peeked, wait).await.map(Err);
-        }
-        let broker = Arc::clone(self.broker());
-        let (budgets, metrics) = (broker.budgets(), broker.metrics());
-        let mut hold = Hold::new(longest_hold(peeked), || metrics.produce_held());
-        let arrived =
-            body::arrive(&mut self.reader, body_bytes, &budgets.produce_arrivals, &mut hold).await?;
-        if let Some(arrived) = arrived {
-            if let Some(permits) = reserve_produce(budgets, frame_bytes, &mut hold).await {
-                let body = arrived.take(&mut self.reader);
-                return Ok(Ok(Admitted { body, permits, share: None, hold_until: hold.until() }));
-            }
-            arrived.put_back(&mut self.reader);
-        }
-        metrics.produce_refused();
-        self.refuse_produce(head, body_bytes, peeked, Duration::ZERO).await.map(Err)
-    }
-
-    /// Waits until the quota of the client allows another produce request. The error is the wait to tell it.
-    async fn wait_for_turn(&mut self, peeked: Option<ProducePeek>) -> Result<(), Duration> {
-        let (broker, session) = (&self.services.broker, &self.session);
-        let debt = || broker.charge(QuotaKey::ProducedBytes, &session.principal, &session.client_id, 0.0);
-        if debt().is_zero() {
-            return Ok(());
-        }
-        // Without a response, a client would not send refused records again.
-        let can_be_refused = peeked.is_some_and(|peeked| peeked.acks != 0);
-        let waited = tokio::select! {
-            biased;
-            _ = self.stop.wait_for(|stop| *stop) => Ok(()),
-            waited = self.throttle.wait_for_turn(debt, can_be_refused) => waited,
-        };
-        self.reader.expect_more();
-        waited
-    }
-
-    /// Skips a produce request and refuses all of it: for lack of memory, or because the client is `throttled`.
-    async fn refuse_produce(
-        &mut self,
-        head: &RequestHead,
-        body_bytes: usize,
-        peeked: Option<ProducePeek>,
-        throttled: Duration,
-    ) -> Result<Outcome, ConnectionError> {
-        self.reader.expect_more();
-        let topics = outline::read(&mut self.reader, body_bytes, head.api_version).await?;
-        handlers::note_refused(self.broker(), &self.session, head.api_version, &topics);
-        Ok(if peeked.is_some_and(|p| p.acks == 0) {
-            // The client expects no response. Closing the connection is the only way to report that records
-            // were lost.
-            Outcome::Close
-        } else {
-            handlers::refused_produce(head.correlation_id, head.api_version, topics, throttled)
-        })
-    }
-}
-
-/// Waits for the length of the next request. Returns false if the client has closed the connection, or has
-/// sent nothing for `idle_limit`.
-async fn await_request(
-    reader: &mut FrameReader<impl AsyncRead + Unpin>,
-    mut timer: Pin<&mut Sleep>,
-    idle_limit: Duration,
-) -> io::Result<bool> {
-    let since = Instant::now();
-    for wait in [SHRINK_AFTER.min(idle_limit), idle_limit] {
-        timer.as_mut().reset(since + wait.min(LONGEST_IDLE));
-        tokio::select! {
-            biased;
-            has_begun = reader.fill(LENGTH_BYTES) => return has_begun,
-            () = &mut timer => {}
-        }
-        reader.shrink();
-    }
-    Ok(false)
 }
 
 /// Keeps other tasks from waiting for a request that may take long.
@@ -681,31 +521,6 @@ async fn make_way_for_others(api: ApiKey, frame_bytes: usize) {
     if frame_bytes > BUFFER_BYTES || !is_of_data_path {
         relay::release();
     }
-}
-
-/// How long the connection may stop reading for a produce request: half of the client's timeout, but never so
-/// long that the client's heartbeats on the same connection come too late.
-fn longest_hold(peeked: Option<ProducePeek>) -> Duration {
-    let timeout_ms = peeked.map_or(DEFAULT_TIMEOUT_MS, |p| p.timeout_ms).max(0);
-    (Duration::from_millis(timeout_ms as u64) / 2).min(MAX_HOLD)
-}
-
-/// Reserves memory in the produce budgets. `None` if there was none in time.
-async fn reserve_produce<F: FnOnce()>(
-    budgets: &Budgets,
-    bytes: usize,
-    hold: &mut Hold<F>,
-) -> Option<Vec<Permit>> {
-    if let (Some(bytes), Some(request)) =
-        (budgets.produce_bytes.try_acquire(bytes), budgets.produce_requests.try_acquire(1))
-    {
-        return Some(vec![bytes, request]);
-    }
-    let both = async {
-        let bytes = budgets.produce_bytes.acquire(bytes).await;
-        vec![bytes, budgets.produce_requests.acquire(1).await]
-    };
-    hold.wait(both).await
 }
 
 fn ready(outcome: Outcome) -> PendingOutcome {

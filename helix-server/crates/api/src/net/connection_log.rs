@@ -49,6 +49,7 @@ impl ConnectionLog {
             | ConnectionError::SessionEnded
             | ConnectionError::UserDeleted
             | ConnectionError::Stray => &self.no_login,
+            ConnectionError::Reserved { .. } => &self.too_many,
             ConnectionError::Tls(_) => &self.handshake,
             ConnectionError::TooLarge { .. } => &self.too_large,
             ConnectionError::NoMemory { .. } => &self.no_memory,

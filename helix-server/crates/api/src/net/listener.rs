@@ -19,6 +19,7 @@ use tracing::{error, warn};
 use super::admission::{Admission, Admitted};
 use super::connection;
 use super::connection_log::ConnectionLog;
+use super::reserve::{self, Reserve};
 use super::waiting_room::WaitingRoom;
 use crate::handlers::Services;
 
@@ -106,6 +107,8 @@ struct Clients {
     admission: Admission,
     waiting: WaitingRoom<Newcomer>,
     served: JoinSet<()>,
+    reserve: Reserve,
+    stop: watch::Receiver<bool>,
     /// Those above their quota, until they are closed.
     held: JoinSet<()>,
 }
@@ -119,6 +122,9 @@ impl Clients {
         let (limit, config) = (ConnectionLimit::of_node(broker), broker.config());
         let room = limit.connections.saturating_sub(self.served.len());
         if room == 0 {
+            self.services.refused_connections.note();
+        }
+        if room == 0 && !reserve::is_local(&socket, peer) {
             self.log.too_many(&peer, limit);
             return broker.metrics().connection_rejected();
         }
@@ -138,25 +144,35 @@ impl Clients {
             return broker.metrics().connection_rejected();
         }
         let newcomer = Newcomer { socket, peer, security, admitted };
-        if let Some(displaced) = self.waiting.enter(peer.ip(), newcomer, room.min(MAX_WAITING)) {
+        if room == 0 {
+            if self.reserve.serve(self.connection(newcomer, true)) {
+                self.log.too_many(&peer, limit);
+                broker.metrics().connection_rejected();
+            }
+        } else if let Some(displaced) = self.waiting.enter(peer.ip(), newcomer, room.min(MAX_WAITING)) {
             self.log.too_fast(&displaced.peer, "max.connection.creation.rate");
             broker.metrics().connection_rejected();
         }
     }
 
     /// Serves as many waiting connections as the node's rate allows. Returns the pause before the next one.
-    fn serve_waiting(&mut self, stop: &watch::Receiver<bool>) -> Option<Duration> {
+    fn serve_waiting(&mut self) -> Option<Duration> {
         let (broker, now) = (&self.services.broker, Instant::now());
         let per_second = broker.config().max_connection_creation_rate;
-        while let Some(Newcomer { socket, peer, security, admitted }) = self.waiting.leave(per_second, now) {
-            let (services, log, stop) = (Arc::clone(&self.services), Arc::clone(&self.log), stop.clone());
-            self.served.spawn(broker.env().relayed(async move {
-                let _admitted = admitted;
-                let _open = services.broker.metrics().connection_opened(&security.name);
-                connection::serve(socket, peer, Arc::clone(&services), &security, &log, stop).await;
-            }));
+        while let Some(newcomer) = self.waiting.leave(per_second, now) {
+            self.served.spawn(self.connection(newcomer, false));
         }
         self.waiting.pause(now)
+    }
+
+    fn connection(&self, newcomer: Newcomer, is_reserved: bool) -> impl Future<Output = ()> + Send + use<> {
+        let Newcomer { socket, peer, security, admitted } = newcomer;
+        let (services, log, stop) = (Arc::clone(&self.services), Arc::clone(&self.log), self.stop.clone());
+        self.services.broker.env().relayed(async move {
+            let _admitted = admitted;
+            let _open = services.broker.metrics().connection_opened(&security.name);
+            connection::serve(socket, peer, is_reserved, Arc::clone(&services), &security, &log, stop).await;
+        })
     }
 }
 
@@ -170,17 +186,20 @@ pub async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: watch::Rec
         admission: Admission::default(),
         waiting: WaitingRoom::new(),
         served: JoinSet::new(),
+        reserve: Reserve::default(),
+        stop: stop.clone(),
         held: JoinSet::new(),
     };
     for door in &doors {
         broker.metrics().listener_opened(&door.security.name);
     }
     loop {
-        let pause = clients.serve_waiting(&stop);
+        let pause = clients.serve_waiting();
         tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => break,
             Some(ended) = clients.served.join_next() => note_panic(ended, broker.metrics()),
+            Some(ended) = clients.reserve.served.join_next() => note_panic(ended, broker.metrics()),
             (security, accepted) = accept(&doors, &mut last, broker.env()) => match accepted {
                 Ok((socket, peer)) => clients.receive(socket, peer, security).await,
                 Err(error) => {
@@ -191,9 +210,9 @@ pub async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: watch::Rec
             () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
         }
     }
-    let served = std::mem::take(&mut clients.served);
+    let [served, reserved] = [&mut clients.served, &mut clients.reserve.served].map(std::mem::take);
     drop((doors, clients));
-    drain(served, broker.metrics()).await;
+    tokio::join!(drain(served, broker.metrics()), drain(reserved, broker.metrics()));
 }
 
 /// Waits for the connections, which stop by the same signal.

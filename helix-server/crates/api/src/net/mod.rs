@@ -11,6 +11,8 @@ pub mod listener;
 mod login;
 mod measured;
 pub mod node_request;
+mod request_memory;
+mod reserve;
 mod throttle;
 mod turn_away;
 mod unread;

@@ -34,7 +34,7 @@ pub(super) struct Patience {
     /// `connections.max.idle.ms`.
     max_idle: Duration,
     /// The budgets that may hold memory for a response in progress.
-    in_progress: [Budget; 4],
+    in_progress: [Budget; 5],
     /// The budget of requests that wait for their turn.
     waiting: Budget,
     pace: Arc<ReadingPace>,
@@ -46,7 +46,14 @@ impl Patience {
         let waiting = budgets.other_requests.clone();
         Self {
             max_idle: broker.config().connections_max_idle(),
-            in_progress: [&budgets.fetch, &budgets.slow_fetch, &budgets.answers, &waiting].map(Budget::clone),
+            in_progress: [
+                &budgets.fetch,
+                &budgets.slow_fetch,
+                &budgets.answers,
+                &budgets.large_responses,
+                &waiting,
+            ]
+            .map(Budget::clone),
             waiting,
             pace,
         }
@@ -209,7 +216,8 @@ mod tests {
         let (client, server) = tokio::io::duplex(7);
         let (sender, queue) = mpsc::channel(8);
         let waiting = Budget::new(100);
-        let in_progress = [fetch.clone(), Budget::new(100), Budget::new(100), waiting.clone()];
+        let in_progress =
+            [fetch.clone(), Budget::new(100), Budget::new(100), Budget::new(100), waiting.clone()];
         let patience = Patience { max_idle: MAX_IDLE, in_progress, waiting, pace: Arc::default() };
         (client, sender, tokio::spawn(run(server, queue, patience)))
     }

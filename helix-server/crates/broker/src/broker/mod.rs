@@ -96,6 +96,10 @@ pub struct Budgets {
     pub password_checks: Budget,
     /// Bytes of responses that can be much larger than their requests, until they have been sent.
     pub answers: Budget,
+    /// Bytes of responses that list much of the cluster, until they have been sent.
+    pub large_responses: Budget,
+    /// The buffers of connections that send much at once.
+    pub connection_buffers: Budget,
     /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of
     /// `produce_bytes`.
     pub joining_bytes: Budget,

@@ -3,11 +3,10 @@
 //! Each kind of question has its own queue, so searches don't delay lists. A user has one place in each queue
 //! and waits for that first, so many questions of one user count as one for the others.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use helix_platform::budget::{Budget, Pause, Permit};
-use parking_lot::Mutex;
+use helix_platform::places::Places;
 
 use crate::login::viewer::Viewer;
 
@@ -22,7 +21,7 @@ const UNSENT_BYTES_PER_TURN: usize = 12 << 20;
 pub(crate) struct Turns {
     all: Budget,
     unsent: Budget,
-    places: Mutex<BTreeMap<String, Weak<Budget>>>,
+    places: Places<String>,
 }
 
 /// The right to work on a question, and to hold its answer.
@@ -38,7 +37,7 @@ impl Turns {
         Self {
             all: Budget::new(turns),
             unsent: Budget::new(turns * UNSENT_BYTES_PER_TURN),
-            places: Mutex::default(),
+            places: Places::default(),
         }
     }
 
@@ -53,7 +52,7 @@ impl Turns {
 
     /// Waits for a turn. `delay` holds up only this user.
     pub(crate) async fn take_after(&self, user: &str, delay: impl Future<Output = ()>) -> Turn {
-        let place = self.place(user);
+        let place = self.places.of(user.to_owned());
         let own = place.acquire(1).await;
         delay.await;
         Turn { permits: vec![self.all.acquire(1).await, own], unsent: self.unsent.clone(), _place: place }
@@ -64,16 +63,8 @@ impl Turns {
         Some(Turn {
             permits: vec![self.unsent.try_acquire(answer_bytes)?],
             unsent: self.unsent.clone(),
-            _place: self.place(""),
+            _place: self.places.of(String::new()),
         })
-    }
-
-    fn place(&self, user: &str) -> Arc<Budget> {
-        let mut places = self.places.lock();
-        places.retain(|_, place| place.strong_count() > 0);
-        let place = places.get(user).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Budget::new(1)));
-        places.insert(user.to_owned(), Arc::downgrade(&place));
-        place
     }
 }
 

@@ -31,6 +31,9 @@ pub struct FrameReader<R> {
     oversized: bool,
     /// The buffer keeps to [`SMALL_BUFFER_BYTES`].
     is_small: bool,
+    /// A small buffer may grow because the client sends much. Otherwise it grows only as far as a caller needs,
+    /// and only for that call.
+    may_grow: bool,
     /// The size of the last body if it was read into memory of its own, 0 otherwise.
     last_large_bytes: usize,
     pace: Pace,
@@ -60,7 +63,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// Creates a reader of `socket`.
     pub fn new(socket: R) -> Self {
         let buffer = BytesMut::new();
-        Self { socket, buffer, oversized: false, is_small: true, last_large_bytes: 0, pace: Pace::begin() }
+        Self {
+            socket,
+            buffer,
+            oversized: false,
+            is_small: true,
+            may_grow: true,
+            last_large_bytes: 0,
+            pace: Pace::begin(),
+        }
     }
 
     /// Gives the buffer's memory back, because the client is idle.
@@ -68,6 +79,21 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if !self.is_small && self.buffer.len() < SMALL_BUFFER_BYTES {
             (self.buffer, self.oversized, self.is_small) = (BytesMut::from(&self.buffer[..]), false, true);
         }
+    }
+
+    /// Says whether there is memory for a buffer of [`BUFFER_BYTES`].
+    pub const fn set_may_grow(&mut self, may_grow: bool) {
+        self.may_grow = may_grow;
+    }
+
+    /// Whether the small buffer is too small for a request of this size, or for all that has arrived.
+    pub fn needs_to_grow(&self, frame_bytes: usize) -> bool {
+        frame_bytes.max(self.buffer.len()) > SMALL_BUFFER_BYTES / 2
+    }
+
+    /// How much the buffer may hold for a long time.
+    pub const fn max_buffered_bytes(&self) -> usize {
+        if self.may_grow { BUFFER_BYTES } else { SMALL_BUFFER_BYTES }
     }
 
     /// The bytes that have arrived and have not been consumed.
@@ -89,14 +115,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if (&mut self.socket).take(wanted).read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(false) } else { Err(cut_off()) };
             }
-            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES;
+            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES || !self.may_grow;
         }
         Ok(true)
     }
 
-    /// Reads ahead until the client has closed the connection. Returns false if the buffer is full first.
-    pub async fn reaches_end(&mut self) -> bool {
-        !self.fill(BUFFER_BYTES).await.unwrap_or(false)
+    /// Reads ahead until the client has closed the connection. Returns false if `bytes` (at most [`BUFFER_BYTES`])
+    /// have arrived first.
+    pub async fn reaches_end(&mut self, bytes: usize) -> bool {
+        !self.fill(bytes).await.unwrap_or(false)
     }
 
     /// Restarts the measurement of the rate: a request has begun, or there is memory again for the rest of
@@ -112,7 +139,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let wanted = self.wanted_bytes(bytes);
             let mut ahead = (&mut self.socket).take(wanted);
             read_paced(&mut ahead, &mut self.pace, &mut self.buffer).await?;
-            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES;
+            self.is_small &= self.buffer.len() < SMALL_BUFFER_BYTES || !self.may_grow;
         }
         Ok(())
     }
@@ -143,7 +170,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads until `body` holds `bytes` of a request. The caller has reserved that much memory.
     pub async fn read_into(&mut self, body: &mut Vec<u8>, bytes: usize) -> io::Result<()> {
-        self.is_small = false;
+        self.is_small &= !self.may_grow;
         let end = bytes + OVERLAP_BYTES;
         body.reserve_exact(end - body.len());
         let buffered = self.buffer.len().min(bytes - body.len());
@@ -180,6 +207,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     fn reserve(&mut self, bytes: usize) {
+        if self.is_small && !self.may_grow && bytes > SMALL_BUFFER_BYTES {
+            self.oversized = true;
+            return self.buffer.reserve(bytes - self.buffer.len());
+        }
         self.is_small &= bytes <= SMALL_BUFFER_BYTES;
         let capacity = if self.is_small { SMALL_BUFFER_BYTES } else { BUFFER_BYTES.max(bytes) };
         if self.oversized {

@@ -24,7 +24,8 @@ pub struct MemoryLimits {
     pub produce_bytes: usize,
     /// All other unanswered requests.
     pub request_bytes: usize,
-    /// Responses that can be much larger than their requests, until they have been sent.
+    /// Responses that can be much larger than their requests, until they have been sent. Those that list the
+    /// cluster's topics or ACLs get as much again.
     pub response_bytes: usize,
     /// Fetch responses that are being sent.
     pub fetch_bytes: usize,
@@ -39,6 +40,8 @@ pub struct MemoryLimits {
     /// Entries that wait to be sent to one node on one lane. Not a part of its own: the queues share the
     /// entries with each other, with their requests and with the newest records.
     pub send_queue_bytes: usize,
+    /// The buffers of busy connections. Not a part of its own: they hold requests on their way to another part.
+    pub connection_buffer_bytes: usize,
     /// A process up to this size keeps freed memory for reuse.
     pub kept_bytes: usize,
 }
@@ -111,6 +114,7 @@ impl BrokerConfig {
                 .unwrap_or(key_bytes),
             // A full queue drops entries, so it has room for all that producers wait for.
             send_queue_bytes: parts(10).max(produce_bytes),
+            connection_buffer_bytes: parts(4),
             kept_bytes: self.memory_bytes / PARTS * 25,
         }
     }

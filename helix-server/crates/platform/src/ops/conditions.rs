@@ -118,7 +118,7 @@ impl Condition {
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the object store"),
             Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
             Self::StoreBypassed => ("store_bypassed", Fitness::Fit, "sends records to other racks directly"),
-            Self::LimitReached => ("limit_reached", Fitness::Fit, "refuses clients for lack of memory"),
+            Self::LimitReached => ("limit_reached", Fitness::Fit, "refuses clients at one of its limits"),
             Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
             Self::OtherCluster => ("other_cluster", Fitness::Fit, "is in contact with another cluster"),
             Self::OutdatedPeer => ("outdated_peer", Fitness::Fit, "refuses a node of an old release"),

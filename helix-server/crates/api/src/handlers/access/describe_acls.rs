@@ -25,8 +25,13 @@ pub(crate) async fn handle(context: &mut Context, request: DescribeAclsRequest) 
         Err(error) => return refused(error),
     };
     let (image, listing) = (context.broker().image(), Listing::of(context, ApiKey::DescribeAcls));
+    context.reserve_for(image.access().acls.len()).await;
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
-    for acl in image.access().acls.iter().filter(|acl| filter.selects(acl)) {
+    for acl in image.access().acls.iter() {
+        tokio::task::consume_budget().await;
+        if !filter.selects(acl) {
+            continue;
+        }
         resources
             .entry((acl.kind, acl.pattern, &acl.name))
             .or_default()

@@ -24,12 +24,13 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-pub(crate) fn handle(
+pub(crate) async fn handle(
     context: &mut Context,
     request: DescribeClientQuotasRequest,
-) -> std::future::Ready<DescribeClientQuotasResponse> {
-    let listing = Listing::of(context, ApiKey::DescribeClientQuotas);
-    std::future::ready(describe(context.broker().image().quotas(), &request, listing))
+) -> DescribeClientQuotasResponse {
+    let (image, listing) = (context.broker().image(), Listing::of(context, ApiKey::DescribeClientQuotas));
+    context.reserve_for(image.quotas().iter().count()).await;
+    describe(image.quotas(), &request, listing)
 }
 
 fn describe(

@@ -24,6 +24,8 @@ pub(crate) async fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     let (image, is_copier) = (context.broker().image(), is_tagged(&request.unknown_tagged_fields));
+    let named = request.users.as_ref().map(Vec::len).filter(|count| *count > 0);
+    context.reserve_for(named.unwrap_or_else(|| image.access().users.size())).await;
     let mut response = describe(request, &image.access().users);
     if is_copier && context.is_super_user() {
         response.unknown_tagged_fields = tagged(&());

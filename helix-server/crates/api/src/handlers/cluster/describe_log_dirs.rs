@@ -41,7 +41,7 @@ pub(crate) async fn handle(
     context: &mut Context,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let (broker, version) = (context.broker(), context.version);
+    let (broker, version) = (&Arc::clone(&context.services.broker), context.version);
     let image = broker.image();
     let requested = request.topics.as_deref().map(requested_partitions);
     let wants = |tag| request.unknown_tagged_fields.contains_key(&tag);
@@ -52,7 +52,9 @@ pub(crate) async fn handle(
         let groups = named.flat_map(|topic| &topic.partitions).map(|it| it.group).collect();
         extra.tiers = broker.tier_reports(groups).await;
     }
-    let mut topics = by_directory(broker, &image, requested.as_ref(), &extra);
+    let count = requested.as_ref().map(|topics| topics.values().map(HashSet::len).sum());
+    context.reserve_for(count.unwrap_or_else(|| image.partition_count())).await;
+    let mut topics = by_directory(broker, &image, requested.as_ref(), &extra).await;
     let device = |dir: &LogDir| {
         wants(DEVICE_TAG).then(|| (DEVICE_TAG, dir.device.to_string().into())).into_iter().collect_map()
     };
@@ -117,7 +119,7 @@ fn requested_partitions(topics: &[DescribableLogDirTopic]) -> HashMap<&str, Hash
 }
 
 /// Describes the replicas of the requested partitions, or of all, by the numbers of their directories.
-fn by_directory(
+async fn by_directory(
     broker: &Broker,
     image: &ClusterImage,
     requested: Option<&HashMap<&str, HashSet<i32>>>,
@@ -125,6 +127,7 @@ fn by_directory(
 ) -> Vec<Vec<DescribeLogDirsTopic>> {
     let mut all = vec![Vec::new(); broker.dirs().numbers().len()];
     for topic in image.topics() {
+        tokio::task::consume_budget().await;
         let numbers = match requested.map(|requested| requested.get(topic.name.as_str())) {
             Some(None) => continue,
             numbers => numbers.flatten(),

@@ -49,6 +49,7 @@ pub(crate) async fn handle(
         response.unknown_tagged_fields.extend(report.ok().map(|json| (RECOVERIES_TAG, json.into())));
     }
     let image = context.broker().image();
+    context.reserve_for(image.moves().iter().count()).await;
     let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics.iter().flatten().filter(|topic| image.topic_named(&topic.name).is_some()) {
         requested.entry(topic.name.as_str()).or_default().extend(&topic.partition_indexes);

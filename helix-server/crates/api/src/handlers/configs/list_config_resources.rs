@@ -12,6 +12,8 @@ pub(crate) async fn handle(
     context: &mut Context,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
+    let image = context.broker().image();
+    context.reserve_for(image.topics().count() + image.group_configs().groups().count()).await;
     let (broker, version) = (context.broker(), context.version);
     let requested = &request.resource_types;
     if requested.iter().any(|one| !configs::TYPES.contains(one)) {
@@ -23,7 +25,6 @@ pub(crate) async fn handle(
     let resource = |kind: i8, name: String| {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))
     };
-    let image = broker.image();
     let mut resources = Vec::new();
     for kind in [configs::BROKER_LOGGER, configs::BROKER].into_iter().filter(|kind| wants(*kind)) {
         let alive = image.brokers().filter(|registered| broker.is_alive(registered.node));

@@ -71,6 +71,7 @@ async fn handle_here(context: &Context, request: ListOffsetsRequest) -> ListOffs
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
+            tokio::task::consume_budget().await;
             let is_current = current.next().unwrap_or(false);
             match named.next().unwrap_or(Occurrence::Repeated) {
                 Occurrence::Unique if Instant::now() > search_deadline => {

@@ -56,6 +56,8 @@ use super::response::leader_endpoints::leader_endpoints;
 
 /// The most invalid records that a response lists. Compressed batches can hold many records in few bytes.
 const MAX_RECORD_ERRORS: usize = 10_000;
+/// A request for more partitions lets others run after each so many, which takes a few milliseconds.
+const PARTITIONS_AT_ONCE: usize = 256;
 /// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_FROM: i16 = 11;
 
@@ -201,7 +203,26 @@ async fn append(
     }
     let (replies, outcome) = append_replies_to(source.arrival, steered, count, admission.permits);
     match role {
-        Ok(role) => pass_on(&services, ready, replies, role, acks, line.as_ref()),
+        Ok(role) => {
+            let (mut request_bytes, line) =
+                (Some(ready.iter().map(|one| one.batch.total_bytes()).sum()), line.as_ref());
+            let mut rest = ready.into_iter().zip(replies);
+            loop {
+                pass_on(
+                    &services,
+                    rest.by_ref().take(PARTITIONS_AT_ONCE),
+                    role,
+                    acks,
+                    line,
+                    &mut request_bytes,
+                );
+                if rest.len() == 0 {
+                    break;
+                }
+                // So the records of others wait in a shard's mailbox for only one part.
+                Box::pin(broker.parts.shards.caught_up()).await;
+            }
+        }
         Err(error) => {
             ready.iter().for_each(|one| source.note_refusal(&one.taker, SentBatch::of(one.batch.header())));
             shape.refuse_all(&error);
@@ -231,15 +252,14 @@ async fn append(
 /// Sends the batches on their way to the leaders' shards.
 fn pass_on(
     services: &Services,
-    ready: Vec<Ready>,
-    replies: Vec<AppendReply>,
+    batches: impl Iterator<Item = (Ready, AppendReply)>,
     role: Role,
     acks: Acks,
     line: Option<&Arc<Line>>,
+    request_bytes: &mut Option<usize>,
 ) {
     let _gathering = Gathering::begin();
-    let mut request_bytes = Some(ready.iter().map(|one| one.batch.total_bytes()).sum());
-    for (Ready { topic, taker, batch, .. }, reply) in ready.into_iter().zip(replies) {
+    for (Ready { topic, taker, batch, .. }, reply) in batches {
         // It may have been adopted while the request waited.
         if topic.name == internal_topics::SCHEMAS_TOPIC && services.schemas.owns_topic() {
             reply.send(Err(AppendError::InternalTopic));
@@ -261,7 +281,7 @@ fn pass_on(
         let reply = reply.with_origin(origin).with_order(turn.flatten().map(Order::Own));
         let pending = view.add_pending(batch.total_bytes());
         let request = AppendRequest { group: view.group, batch, role, acks, leader_epoch, reply, pending };
-        services.broker.produce(Produced { request, is_forwarded }, is_shared, &mut request_bytes);
+        services.broker.produce(Produced { request, is_forwarded }, is_shared, request_bytes);
     }
 }
 
@@ -339,7 +359,7 @@ async fn validate(
     let all_data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let request_bytes = all_data.filter_map(|data| data.records.as_ref()).map(Bytes::len).sum();
     let mut ready = Vec::new();
-    let mut listed = 0;
+    let (mut listed, mut seen) = (0, 0_usize);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
         let by_id = version >= 13;
@@ -350,6 +370,10 @@ async fn validate(
             !name.is_empty() && rights.as_ref().is_some_and(|rights| !rights.topic(Operation::Write, name));
         let mut places = Vec::with_capacity(topic.partition_data.len());
         for mut data in topic.partition_data {
+            seen += 1;
+            if seen.is_multiple_of(PARTITIONS_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
             detach(&mut data, request_bytes);
             let checked = match (request_error, found) {
                 (Some(error @ AppendError::TransactionNotAuthorized), _) => Err(error.clone()),

@@ -2,6 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod errors;
+pub(super) mod large;
 pub(super) mod leader_endpoints;
 pub(crate) mod throttle_time;
 pub(super) mod writer;

@@ -50,6 +50,7 @@ pub(crate) async fn handle(
     let page = Page::of(requested, cursor, limit, |name| {
         image.topic_named(name).map(|topic| topic.partitions.len())
     });
+    context.reserve_for(page.topics.iter().map(|part| 1 + part.partitions.len()).sum()).await;
     let topics = page.topics.iter().map(|part| match image.topic_named(part.name) {
         Some(topic) => describe(context, &image, topic, part),
         None if names::check(part.name).is_err() => refused(part.name, ResponseError::InvalidTopicException),

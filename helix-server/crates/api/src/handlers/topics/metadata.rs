@@ -20,6 +20,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use tokio::task::consume_budget;
 use uuid::Uuid;
 
 use super::mutation_quota::MAX_NEW_PARTITIONS;
@@ -40,29 +41,17 @@ const OPERATIONS_FROM: i16 = 8;
 const CLUSTER_OPERATIONS_UNTIL: i16 = 10;
 
 pub(crate) async fn handle(context: &mut Context, mut request: MetadataRequest) -> MetadataResponse {
-    let (broker, version) = (context.broker(), context.version);
+    let (broker, version) = (&Arc::clone(&context.services.broker), context.version);
     if version < BY_ID_FROM && has_topic_ids(request.topics.as_deref()) {
         return refused(request, version);
     }
     request.topics = request.topics.map(distinct);
     let auto_create = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
     let image = image_with_leaders(broker, request.topics.as_deref(), version).await;
-    let topics = match request.topics {
-        // Version 0 has no null: an empty list means all topics.
-        None => all_topics(context, &image),
-        Some(requested) if version == 0 && requested.is_empty() => all_topics(context, &image),
-        Some(requested) => {
-            let mut missing =
-                if auto_create { create_missing(context, &requested).await } else { HashMap::new() };
-            let with_created = broker.image();
-            let answer = |topic: MetadataRequestTopic| {
-                let error = topic.name.as_ref().and_then(|name| missing.remove(name));
-                let is_new =
-                    auto_create && topic.name.as_ref().is_some_and(|name| image.topic_named(name).is_none());
-                one_topic(context, if is_new { &with_created } else { &image }, topic, error)
-            };
-            requested.into_iter().map(answer).collect()
-        }
+    // Version 0 has no null: an empty list means all topics.
+    let mut topics = match request.topics.filter(|requested| version > 0 || !requested.is_empty()) {
+        None => all_topics(context, &image).await,
+        Some(requested) => named_topics(context, &image, requested, auto_create).await,
     };
     let image = broker.image();
     let brokers = visible_brokers(broker, &image)
@@ -77,7 +66,6 @@ pub(crate) async fn handle(context: &mut Context, mut request: MetadataRequest) 
             Some(out)
         })
         .collect();
-    let mut topics: Vec<MetadataResponseTopic> = topics;
     if (OPERATIONS_FROM..).contains(&version) && request.include_topic_authorized_operations {
         topics.iter_mut().for_each(|topic| topic.topic_authorized_operations = operations::on_topic(true));
     }
@@ -202,9 +190,36 @@ async fn image_with_leaders(
     image
 }
 
-fn all_topics(context: &Context, image: &ClusterImage) -> Vec<MetadataResponseTopic> {
-    let mut topics: Vec<_> = image.topics().map(|topic| describe(context, image, topic)).collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+async fn all_topics(context: &mut Context, image: &ClusterImage) -> Vec<MetadataResponseTopic> {
+    context.reserve_for(image.topics().map(|topic| 1 + topic.partitions.len()).sum()).await;
+    let mut sorted = Vec::from_iter(image.topics());
+    sorted.sort_unstable_by_key(|topic| &topic.name);
+    let mut topics = Vec::with_capacity(sorted.len());
+    for topic in sorted {
+        topics.push(describe(context, image, topic));
+        consume_budget().await;
+    }
+    topics
+}
+
+async fn named_topics(
+    context: &mut Context,
+    image: &ClusterImage,
+    requested: Vec<MetadataRequestTopic>,
+    auto_create: bool,
+) -> Vec<MetadataResponseTopic> {
+    let mut missing = if auto_create { create_missing(context, &requested).await } else { HashMap::new() };
+    let with_created = context.broker().image();
+    let found = requested_topics(&with_created, Some(&requested), context.version);
+    let partitions: usize = found.into_iter().map(|topic| topic.partitions.len()).sum();
+    context.reserve_for(requested.len() + partitions).await;
+    let mut topics = Vec::with_capacity(requested.len());
+    for topic in requested {
+        let error = topic.name.as_ref().and_then(|name| missing.remove(name));
+        let is_new = auto_create && topic.name.as_ref().is_some_and(|name| image.topic_named(name).is_none());
+        topics.push(one_topic(context, if is_new { &with_created } else { image }, topic, error));
+        consume_budget().await;
+    }
     topics
 }
 

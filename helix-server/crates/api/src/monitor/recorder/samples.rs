@@ -32,7 +32,7 @@ struct Counters {
 
 pub(super) async fn record(services: &Arc<Services>) {
     let broker = &services.broker;
-    let (surveyor, mut stalls, mut before) = (Surveyor::for_console(), Stalls::default(), None);
+    let (surveyor, mut stalls, mut before) = (Arc::new(Surveyor::for_console()), Stalls::default(), None);
     let (mut at_ms, mut reported) = (broker.env().unix_ms(), Vec::new());
     loop {
         let Some(Surveyed { cluster: survey, .. }) = surveyor.survey(Arc::clone(services)).await else {

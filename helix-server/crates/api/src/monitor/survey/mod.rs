@@ -84,7 +84,13 @@ impl Surveyor {
     }
 
     /// Collects everything that this node reports; `None` if the node is stopping, or a disk fails meanwhile.
-    pub async fn survey(&self, services: Arc<Services>) -> Option<Surveyed> {
+    pub async fn survey(self: &Arc<Self>, services: Arc<Services>) -> Option<Surveyed> {
+        let (surveyor, turns) = (Arc::clone(self), services.turns.clone());
+        let client = turns.key(("survey", self.is_for_console));
+        turns.run(client, async move { surveyor.survey_in_turns(services).await }).await?
+    }
+
+    async fn survey_in_turns(&self, services: Arc<Services>) -> Option<Surveyed> {
         let turn = self.turn.acquire(1).await;
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let broker = Arc::clone(&services.broker);

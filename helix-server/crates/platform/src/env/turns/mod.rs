@@ -1,6 +1,6 @@
 //! Keeps other work from delaying records: requests outside the data path take turns on the workers.
 //!
-//! A *turn* is one poll of such work, so work that waits or yields holds up nobody. Turns go round the
+//! A *turn* is one poll of such work, so work that waits or yields lets other work run. Turns go round the
 //! clients. They leave one worker free, and rest while the node is saturated (`share.rs`).
 
 mod share;
@@ -48,7 +48,7 @@ struct State {
 #[derive(Debug)]
 struct Turn(Option<Arc<Mutex<State>>>);
 
-/// Ends a task once nobody awaits it.
+/// Ends a task when its caller is dropped.
 struct Awaited<T>(Task<T>);
 
 impl Turns {
