@@ -31,7 +31,7 @@ fn join() -> Join {
 #[test]
 fn every_call_is_pinned() {
     assert_pinned::<NodeCall>(31);
-    assert_pinned::<ReportCall>(6);
+    assert_pinned::<ReportCall>(7);
     assert_pinned::<Request>(3);
     assert_pinned::<LeaderCall>(3);
 }

@@ -144,6 +144,7 @@ fn a_deleted_topic_takes_only_offsets_along_that_this_release_can_read() {
     let later = record(&offset_key(GROUP, "other"), &later_value(1));
     let mut world = world_with(later.clone());
     world.gone.store(1, Ordering::Relaxed);
+    world.topics_deleted("topic");
     world.topics_deleted("other");
     world.commit();
     let left = world.groups.snapshot();
