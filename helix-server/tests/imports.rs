@@ -55,6 +55,7 @@ const SHARED_TYPES: &[&str] = &[
     "long_work",
     "manual",
     "ordered",
+    "places",
     "polling",
     "secrets",
     "text_file",

@@ -5,6 +5,7 @@
 //! that are not committed yet; these are dropped with its leadership. The check of a batch considers both,
 //! once, when the batch is appended.
 
+mod batch;
 mod codec;
 mod line;
 mod packed;
@@ -17,10 +18,11 @@ mod table;
 
 use std::collections::{HashMap, VecDeque};
 
-use helix_kafka::batch::{BatchHeader, add_sequence};
+use helix_kafka::batch::add_sequence;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+pub use self::batch::ProducerBatch;
 pub(crate) use self::codec::ProducerCodecError;
 pub(crate) use self::line::{Fate, Turn};
 pub use self::line::{Line, Link};
@@ -33,40 +35,6 @@ pub use self::routes::{CallTimes, Route, Transit};
 pub(crate) use self::state::{KEPT_BATCHES, ProducerState};
 use self::table::Expiry;
 pub use self::table::ProducerTable;
-
-/// A batch of an idempotent producer, with its offsets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProducerBatch {
-    /// Producer id.
-    pub producer_id: i64,
-    /// Producer epoch.
-    pub epoch: i16,
-    /// Sequence of the first record.
-    pub first_sequence: i32,
-    /// Sequence of the last record; sequences wrap from `i32::MAX` to 0.
-    pub last_sequence: i32,
-    /// Offset of the first record.
-    pub base_offset: i64,
-    /// Offset of the last record.
-    pub last_offset: i64,
-    /// Largest timestamp of the batch.
-    pub timestamp_ms: i64,
-}
-
-impl ProducerBatch {
-    /// The batch of this header, stored at `base_offset`; `None` if no idempotent producer wrote it.
-    pub(crate) fn from_header(header: &BatchHeader, base_offset: i64) -> Option<Self> {
-        header.has_sequence().then(|| Self {
-            producer_id: header.producer_id,
-            epoch: header.producer_epoch,
-            first_sequence: header.base_sequence,
-            last_sequence: header.last_sequence(),
-            base_offset,
-            last_offset: base_offset.saturating_add(i64::from(header.last_offset_delta)),
-            timestamp_ms: header.max_timestamp_ms,
-        })
-    }
-}
 
 /// The sequence of a batch that is to be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
