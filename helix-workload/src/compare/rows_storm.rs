@@ -97,6 +97,7 @@ fn requests(address: &str, system: System, topics: &[String]) -> Result<Vec<(Api
     };
     let mut requests = Vec::new();
     for served in call().map_err(CompareError::io("asking for the APIs"))?.api_keys {
+        // An unknown key has no storm, which the match below reports for Helix.
         let api = ApiKey::try_from(served.api_key).ok();
         match api.and_then(|api| Some((api, storm_requests::request(api, topics)?))) {
             Some((api, request)) => {

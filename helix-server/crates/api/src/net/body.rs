@@ -78,8 +78,8 @@ impl Arrived {
     }
 }
 
-/// Reads a body of `bytes`, which stays in the reader's buffer up to `buffer_bytes`. `None` if there was not enough memory in time. Then the reader still has the
-/// whole body, so that it can be skipped.
+/// Reads a body of `bytes`, which stays in the reader's buffer up to `buffer_bytes`. `None` if there was not
+/// enough memory in time. Then the reader still has the whole body, so that it can be skipped.
 pub(super) async fn arrive<R: AsyncRead + Unpin, F: FnOnce()>(
     reader: &mut FrameReader<R>,
     bytes: usize,

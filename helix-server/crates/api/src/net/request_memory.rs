@@ -62,8 +62,8 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
     }
 
-    /// How far to read ahead in search of the connection's end. The order of a steered producer's records depends
-    /// on finding it, so a node with a store doesn't spare the memory.
+    /// How far to read ahead in search of the connection's end. The order of a steered producer's records
+    /// depends on finding it, so a node with a store doesn't spare the memory.
     pub(super) fn read_ahead_bytes(&self) -> usize {
         if self.broker().tier().remote.exists() { BUFFER_BYTES } else { self.reader.max_buffered_bytes() }
     }
@@ -95,7 +95,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // Until its turn, the body stays in the socket.
             drop(self.take(self.allowance.clone(), ALLOWANCE_BYTES).await?);
         }
-        // A small body counts for the allowance. With the large ones, a heartbeat could wait behind a storm.
+        // A small body uses the connection's allowance, so that a heartbeat never waits for shared memory.
         let arrived = body::arrive(&mut self.reader, body_bytes, BUFFER_BYTES, arrivals, &mut hold).await?;
         let arrived = arrived.ok_or(ConnectionError::NoMemory { api: head.api_key, bytes: frame_bytes })?;
         // A malformed request is refused when it starts.
@@ -198,7 +198,8 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         waited
     }
 
-    /// Skips a produce request and refuses all of it: for lack of memory, or because the client is `throttled`.
+    /// Skips a produce request and refuses all of it: for lack of memory, or because the client is
+    /// `throttled`.
     async fn refuse_produce(
         &mut self,
         head: &RequestHead,

@@ -1,7 +1,7 @@
 //! The connections above `max.connections`: a few are reserved for an operator on the node's machine.
 //!
-//! Applications on that machine must not keep them. So they serve only admin tools, carry no records, and a new one
-//! displaces the oldest.
+//! Applications on that machine must not keep them. So they serve only admin tools, carry no records, and a
+//! new one displaces the oldest.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -42,7 +42,8 @@ pub(super) fn is_local(socket: &TcpStream, peer: SocketAddr) -> bool {
 }
 
 /// Whether a reserved connection serves this request. An application is refused at its first one, because a
-/// producer with `acks=0` would lose its records later. The client id only tells tools apart; it grants no right.
+/// producer with `acks=0` would lose its records later. The client id only tells tools apart; it grants no
+/// right.
 pub(super) fn serves(client_id: &str, api: ApiKey) -> bool {
     use ApiKey::{
         ConsumerGroupHeartbeat, Fetch, Heartbeat, JoinGroup, Produce, ShareFetch, ShareGroupHeartbeat,

@@ -31,8 +31,8 @@ pub struct FrameReader<R> {
     oversized: bool,
     /// The buffer keeps to [`SMALL_BUFFER_BYTES`].
     is_small: bool,
-    /// A small buffer may grow because the client sends much. Otherwise it grows only as far as a caller needs,
-    /// and only for that call.
+    /// A small buffer may grow because the client sends much. Otherwise it grows only as far as a caller
+    /// needs, and only for that call.
     may_grow: bool,
     /// The size of the last body if it was read into memory of its own, 0 otherwise.
     last_large_bytes: usize,
@@ -120,8 +120,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(true)
     }
 
-    /// Reads ahead until the client has closed the connection. Returns false if `bytes` (at most [`BUFFER_BYTES`])
-    /// have arrived first.
+    /// Reads ahead until the client has closed the connection. Returns false if `bytes` (at most
+    /// [`BUFFER_BYTES`]) have arrived first.
     pub async fn reaches_end(&mut self, bytes: usize) -> bool {
         !self.fill(bytes).await.unwrap_or(false)
     }
@@ -150,8 +150,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         ahead.max(bytes - self.buffer.len()) as u64
     }
 
-    /// The size of the previous body if it was read into memory of its own, 0 otherwise. A connection that has
-    /// sent a large body is likely to send another one.
+    /// The size of the previous body if it was read into memory of its own, 0 otherwise. A connection that
+    /// has sent a large body is likely to send another one.
     pub fn last_large_bytes(&self) -> usize {
         self.last_large_bytes
     }

@@ -75,7 +75,7 @@ impl LargeResponses {
         })
     }
 
-    /// Charges an encoded response instead of what was `reserved` for it, unless an equal one is charged.
+    /// Replaces the reservation with the response's real size. An equal unsent response shares its bytes.
     pub(crate) fn hold(&self, response: Response, reserved: Reserved) -> Response {
         let mut memory = reserved.memory;
         let [whole] = &response.chunks[..] else { unreachable!("a large response is encoded in one piece") };

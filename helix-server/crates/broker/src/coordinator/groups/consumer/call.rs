@@ -85,7 +85,8 @@ pub struct Matching {
     pub expression: Arc<Expression>,
     pub sight: Sight,
     pub image: Arc<ClusterImage>,
-    /// An earlier image and the pattern's topics in it, for the same rights. Only changed topics are then matched.
+    /// An earlier image and the pattern's topics in it, for the same rights. Only changed topics are then
+    /// matched.
     pub earlier: Option<(Arc<ClusterImage>, Arc<BTreeSet<String>>)>,
 }
 
